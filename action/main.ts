@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process'
 import { appendFile } from 'node:fs/promises'
 import { EOL } from 'node:os'
 import { delimiter } from 'node:path'
-import { messageOf } from '../src/base/errors.ts'
+import { getErrorMessage } from '../src/base/errors.ts'
 import { findPrivateCa } from '../src/client/mirror-trust.ts'
-import { downloadPackage } from './download-package.ts'
-import { unpackCommand } from './unpack-command.ts'
+import { downloadCommandPackage } from './download-package.ts'
+import { unpackCommandPackage } from './unpack-command.ts'
 
 /* The GitHub Action. A runner starts these sources as they are, so they and their imports use no npm package. */
 
@@ -29,8 +29,8 @@ async function run(): Promise<void> {
   })
   // A job may set this for other tools. Node.js would then ignore the CA.
   if (ca !== undefined) delete env.NODE_TLS_REJECT_UNAUTHORIZED
-  const { archive, sha256 } = await downloadPackage(url, { ca, pin: readPin() })
-  const command = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
+  const { archive, sha256 } = await downloadCommandPackage(url, { ca, pin: readPin() })
+  const command = await unpackCommandPackage(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
   process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
   installPrograms(requested, command, url)
   await appendToRunnerFile('GITHUB_PATH', command.bin)
@@ -118,6 +118,6 @@ function appendToRunnerFile(variable: string, line: string): Promise<void> {
 }
 
 await run().catch((error: unknown) => {
-  process.stdout.write(`::error::${messageOf(error).replaceAll(/[%\r\n]/g, encodeURIComponent)}\n`)
+  process.stdout.write(`::error::${getErrorMessage(error).replaceAll(/[%\r\n]/g, encodeURIComponent)}\n`)
   process.exitCode = 1
 })

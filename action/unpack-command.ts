@@ -17,7 +17,7 @@ interface UnpackOptions {
  * @returns the directory for the PATH, and the file that Node.js starts
  * @throws Error of `tar`; plain system errors
  */
-export async function unpackCommand(archive: Buffer, { parent, url, ca = [] }: UnpackOptions) {
+export async function unpackCommandPackage(archive: Buffer, { parent, url, ca = [] }: UnpackOptions) {
   const root = await mkdtemp(join(parent, 'terramirror-'))
   const [lib, bin] = [join(root, 'lib'), join(root, 'bin')]
   // The arguments contain no path, because the tar of Git for Windows treats "D:" as a host.

@@ -1,10 +1,10 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ArchiveRecord, Release } from '../src/server/mirror/providers/release-record.ts'
-import { listPaths } from './paths.ts'
+import { ArchiveRecord, ReleaseRecord } from '../src/server/mirror/providers/release-record.ts'
+import { globSorted } from './paths.ts'
 
 /** Reads the records and blobs in the mirror's data directory. */
-export class Cache {
+export class CacheReader {
   readonly #dataDir: string
 
   constructor(dataDir: string) {
@@ -18,15 +18,15 @@ export class Cache {
   }
 
   /** The records of all releases, with the origin's metadata and the signer. */
-  async releases(): Promise<Release[]> {
+  async releases(): Promise<ReleaseRecord[]> {
     const texts = await this.#readAll('records/providers/*/*/*/versions/*/release.json')
-    return texts.map((text) => Release.parse(JSON.parse(text)))
+    return texts.map((text) => ReleaseRecord.parse(JSON.parse(text)))
   }
 
   /** Digest (which is the name) and size in bytes of every blob. */
   async blobs(): Promise<{ digest: string; size: number }[]> {
     const found: { digest: string; size: number }[] = []
-    for (const path of await listPaths('blobs/sha256/*/*', this.#dataDir)) {
+    for (const path of await globSorted('blobs/sha256/*/*', this.#dataDir)) {
       const { size } = await stat(join(this.#dataDir, path))
       found.push({ digest: path.slice(path.lastIndexOf('/') + 1), size })
     }
@@ -35,7 +35,7 @@ export class Cache {
 
   async #readAll(pattern: string): Promise<string[]> {
     const texts: string[] = []
-    for (const path of await listPaths(pattern, this.#dataDir)) {
+    for (const path of await globSorted(pattern, this.#dataDir)) {
       texts.push(await readFile(join(this.#dataDir, path), 'utf8'))
     }
     return texts

@@ -1,17 +1,17 @@
-import type { Cache } from './cache.ts'
-import type { Client, Requirement } from './client.ts'
-import type { DemoFolder } from './folder.ts'
-import type { Mirror } from './mirror.ts'
-import type { Origin } from './origin.ts'
-import type { Screen } from './screen.ts'
+import type { CacheReader } from './cache.ts'
+import type { DemoClient, DemoProviderRequirement } from './client.ts'
+import type { DemoDirectory } from './folder.ts'
+import type { DemoMirror } from './mirror.ts'
+import type { DemoOrigin } from './origin.ts'
+import type { DemoScreen } from './screen.ts'
 
 /** The processes and resources that every step of the demo uses. */
-export interface Cast {
-  readonly screen: Screen
-  readonly directory: DemoFolder
-  readonly origin: Origin
-  readonly mirror: Mirror
-  readonly client: Client
-  readonly cache: Cache
-  readonly requirements: readonly Requirement[]
+export interface DemoContext {
+  readonly screen: DemoScreen
+  readonly directory: DemoDirectory
+  readonly origin: DemoOrigin
+  readonly mirror: DemoMirror
+  readonly client: DemoClient
+  readonly cache: CacheReader
+  readonly requirements: readonly DemoProviderRequirement[]
 }

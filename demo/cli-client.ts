@@ -1,13 +1,13 @@
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import type { Client, Installation, InstallOptions } from './client.ts'
+import type { DemoClient, DemoInstallOptions, InstallResult } from './client.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 /** The timeout for one run of the CLI. */
 const TIMEOUT_MS = 60_000
 
 /** How the CLI reaches the mirror. */
-export interface CliOptions {
+export interface CliClientOptions {
   /** Path of `terraform` or `tofu`. */
   readonly program: string
   /** Contains none of the user's own settings. */
@@ -20,7 +20,7 @@ export interface CliOptions {
 }
 
 /** The real `terraform` or `tofu`. @throws Error if it does not run */
-export async function createCliClient(options: CliOptions): Promise<Client> {
+export async function createCliClient(options: CliClientOptions): Promise<DemoClient> {
   const { program, signal, shorten } = options
   const command = program.slice(program.lastIndexOf('/') + 1)
   const env = { ...options.env, TF_CLI_CONFIG_FILE: options.cliConfigFile, SSL_CERT_FILE: options.caBundleFile }
@@ -29,14 +29,14 @@ export async function createCliClient(options: CliOptions): Promise<Client> {
   const version = await run(['version', '-json'], '/')
   if (version.code !== 0) throw new Error(`${program} does not run:\n${version.lines.join('\n')}`)
   const { terraform_version: number } = JSON.parse(version.lines.join('')) as { terraform_version: string }
-  const initArgs = ({ upgrade }: InstallOptions): string[] => ['init', ...(upgrade ? ['-upgrade'] : [])]
+  const initArgs = ({ upgrade }: DemoInstallOptions): string[] => ['init', ...(upgrade ? ['-upgrade'] : [])]
 
   return {
     program: command,
     name: `${command === 'tofu' ? 'OpenTofu' : 'Terraform'} ${number}`,
     setUp: `export TF_CLI_CONFIG_FILE=${shorten(options.cliConfigFile)} SSL_CERT_FILE=${shorten(options.caBundleFile)}`,
     command: (install) => `${command} ${initArgs(install).join(' ')}`,
-    async install(directory, install): Promise<Installation> {
+    async install(directory, install): Promise<InstallResult> {
       const { code, lines } = await run(initArgs(install), directory)
       return { ok: code === 0, transcript: lines.filter(isAboutProviders) }
     },

@@ -2,23 +2,23 @@ import { createHash } from 'node:crypto'
 import { accessSync, constants } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
-import { listPaths } from './paths.ts'
+import { globSorted } from './paths.ts'
 
 /** A provider's address and version constraint. */
-export interface Requirement {
+export interface DemoProviderRequirement {
   readonly name: string
   readonly source: string
   readonly version: string
 }
 
-export interface Installation {
+export interface InstallResult {
   readonly ok: boolean
   /** The CLI's output, or the requests that the client sent and their responses. */
   readonly transcript: readonly string[]
 }
 
 /** Installs providers through the mirror: the real CLI, or this program in its place. */
-export interface Client {
+export interface DemoClient {
   /** One word for pictures: `terraform`, `tofu`, or `demo` for this program. */
   readonly program: string
   /** E.g. `Terraform 1.13.1`. */
@@ -26,27 +26,27 @@ export interface Client {
   /** What a user would type into a fresh shell first. */
   readonly setUp: string
   /** The command that a user would type in the configuration's directory to get the same effect as `install`. */
-  command(options: InstallOptions): string | undefined
+  command(options: DemoInstallOptions): string | undefined
   /**
    * Installs the providers that `directory` requires. A rejected download is a result, not an error.
    * @throws the signal's reason
    */
-  install(directory: string, options: InstallOptions): Promise<Installation>
+  install(directory: string, options: DemoInstallOptions): Promise<InstallResult>
 }
 
 /** `upgrade`: look for newer versions than the lock file has. */
-export interface InstallOptions {
+export interface DemoInstallOptions {
   readonly upgrade: boolean
 }
 
 /** Where clients install providers, as HOST/NAMESPACE/TYPE/VERSION/PLATFORM. Relative to the configuration. */
-export const INSTALL_DIR = '.terraform/providers'
+export const PROVIDER_INSTALL_DIR = '.terraform/providers'
 
 export const LOCK_FILE = '.terraform.lock.hcl'
-export const CONFIGURATION_FILE = 'main.tf'
+export const MAIN_TF_FILE = 'main.tf'
 
 /** The path of the first of these programs that is on the `PATH`. */
-export function findProgram(names: readonly string[], path = process.env.PATH ?? ''): string | undefined {
+export function findProgramOnPath(names: readonly string[], path = process.env.PATH ?? ''): string | undefined {
   const candidates = names.flatMap((name) => path.split(delimiter).map((directory) => join(directory, name)))
   return candidates.find((candidate) => {
     try {
@@ -59,12 +59,12 @@ export function findProgram(names: readonly string[], path = process.env.PATH ??
 }
 
 /** Maps each installed `HOST/NAMESPACE/TYPE/VERSION/PLATFORM` to a digest of its files. */
-export async function installedIn(directory: string): Promise<Map<string, string>> {
-  const cwd = join(directory, INSTALL_DIR)
+export async function hashInstalledProviders(directory: string): Promise<Map<string, string>> {
+  const cwd = join(directory, PROVIDER_INSTALL_DIR)
   const packages = new Map<string, string>()
-  for (const packageDir of await listPaths('*/*/*/*/*', cwd)) {
+  for (const packageDir of await globSorted('*/*/*/*/*', cwd)) {
     const hash = createHash('sha256')
-    for (const path of await listPaths('**', join(cwd, packageDir))) {
+    for (const path of await globSorted('**', join(cwd, packageDir))) {
       const file = join(cwd, packageDir, path)
       if ((await stat(file)).isFile()) hash.update(`${path}\n`).update(await readFile(file))
     }
@@ -74,7 +74,7 @@ export async function installedIn(directory: string): Promise<Map<string, string
 }
 
 /** All `h1:` and `zh:` hashes in the directory's lock file. */
-export async function hashesLockedIn(directory: string): Promise<string[]> {
+export async function readLockFileHashes(directory: string): Promise<string[]> {
   const text = await readFile(join(directory, LOCK_FILE), 'utf8').catch(() => '')
   return [...text.matchAll(/"((?:h1|zh):[^"]+)"/g)].map(([, hash = '']) => hash)
 }

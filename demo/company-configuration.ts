@@ -1,21 +1,24 @@
 import { hash } from 'node:crypto'
 import type { TestOrigin } from '../test/fixtures/origin/origin.ts'
-import type { ReleaseSite } from '../test/fixtures/release-site.ts'
-import { identityEntry } from '../test/server/access/issuer.ts'
-import { type Caller, GIT_HOST, IN_HOUSE } from './company.ts'
+import type { TestReleaseSite } from '../test/fixtures/release-site.ts'
+import { createIdentityConfig } from '../test/server/access/issuer.ts'
+import { type CompanyCaller, GIT_HOST, IN_HOUSE_HOST } from './company.ts'
 import { daysAgo } from './company-releases.ts'
 
 export const MINIMUM_AGE_DAYS = 3
 
 interface CompanySetup {
   readonly origin: TestOrigin
-  readonly site: ReleaseSite
-  readonly callers: readonly Caller[]
+  readonly site: TestReleaseSite
+  readonly callers: readonly CompanyCaller[]
   readonly hasGit: boolean
 }
 
 /** The configuration of the company's mirror. */
-export function configure({ origin, site, callers, hasGit }: CompanySetup, getToken: (name: string) => string) {
+export function buildCompanyConfig(
+  { origin, site, callers, hasGit }: CompanySetup,
+  getToken: (name: string) => string,
+) {
   const token = (name: string, settings: object, validForDays?: number) => ({
     [name]: {
       sha256: hash('sha256', getToken(name)),
@@ -33,7 +36,7 @@ export function configure({ origin, site, callers, hasGit }: CompanySetup, getTo
   }
   return {
     strictAccess: true,
-    origins: { [IN_HOUSE]: { filesystem: './in-house' } },
+    origins: { [IN_HOUSE_HOST]: { filesystem: './in-house' } },
     programs: site.programs,
     ...(hasGit && {
       git: { [GIT_HOST]: { include: ['git/platform/*'], address: origin.address } },
@@ -54,7 +57,7 @@ export function configure({ origin, site, callers, hasGit }: CompanySetup, getTo
       identities: [
         release,
         ...[...teams].map((team) => ({ name: `ci-${team}`, policy: team, claims: { repository: 'acme/*', team } })),
-      ].map((identity) => identityEntry(origin, identity)),
+      ].map((identity) => createIdentityConfig(origin, identity)),
     },
     ...POLICIES,
     admin: {
@@ -63,7 +66,7 @@ export function configure({ origin, site, callers, hasGit }: CompanySetup, getTo
         ...token('oncall', { role: 'write' }),
         ...token('auditor', { role: 'read' }, 90),
         ...token('prometheus', { role: 'metrics' }),
-        ...token('cmdb-release', { role: 'publish', addresses: [`${IN_HOUSE}/platform/*`] }, 200),
+        ...token('cmdb-release', { role: 'publish', addresses: [`${IN_HOUSE_HOST}/platform/*`] }, 200),
       },
     },
   }
@@ -75,7 +78,7 @@ const POLICIES = {
   policy: {
     versions: { '*/hashicorp/aws': '>= 5.0' },
     minimumAge: `${MINIMUM_AGE_DAYS}d`,
-    minimumAgeFor: { [`${IN_HOUSE}/*/*`]: '0s', [`${IN_HOUSE}/*/*/*`]: '0s' },
+    minimumAgeFor: { [`${IN_HOUSE_HOST}/*/*`]: '0s', [`${IN_HOUSE_HOST}/*/*/*`]: '0s' },
   },
   policies: {
     visitors: EVERYTHING,

@@ -1,5 +1,5 @@
-import { askAdmin } from '../test/fixtures/admin-client.ts'
-import type { LocalMirror } from '../test/fixtures/mirror-fixture.ts'
+import { requestAdmin } from '../test/fixtures/admin-client.ts'
+import type { InProcessTestMirror } from '../test/fixtures/mirror-fixture.ts'
 
 /** An admin API request by an operator or a job, and its expected status. */
 interface AdminAction {
@@ -37,15 +37,15 @@ const ADMIN_ACTIONS: readonly AdminAction[] = [
  * Returns a function that replays the operators' requests up to a point in the history, from 0 to 1. This fills the
  * audit log.
  */
-export function scheduleOperators(
-  mirror: LocalMirror,
+export function scheduleAdminActions(
+  mirror: InProcessTestMirror,
   getToken: (name: string) => string,
 ): (progress: number) => Promise<void> {
   const pending = [...ADMIN_ACTIONS]
   return async (progress) => {
     for (const { who, request, body, status } of pending.splice(0, pending.filter(({ at }) => at <= progress).length)) {
       const [method = '', path = ''] = request.split(' ')
-      const response = await askAdmin(mirror, path, { method, body, token: getToken(who) })
+      const response = await requestAdmin(mirror, path, { method, body, token: getToken(who) })
       if (response.status !== status) throw new Error(`the mirror answered ${request} with ${response.text}`)
     }
   }

@@ -3,23 +3,23 @@ import { hash, randomBytes } from 'node:crypto'
 import { mkdir, utimes, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { zipSync } from 'fflate'
-import { GitRepository } from '../test/fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../test/fixtures/git-source-fixture.ts'
 import type { TestOrigin } from '../test/fixtures/origin/origin.ts'
-import { createOriginKey, type OriginKey } from '../test/fixtures/origin/origin-key.ts'
-import { publishFiles } from '../test/fixtures/origin/sample-modules.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../test/fixtures/origin/origin-key.ts'
+import { publishModuleFiles } from '../test/fixtures/origin/sample-modules.ts'
 import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
-import { type Caller, GIT_HOST, IN_HOUSE, MODULES, PROVIDERS } from './company.ts'
+import { COMPANY_MODULES, COMPANY_PROVIDERS, type CompanyCaller, GIT_HOST, IN_HOUSE_HOST } from './company.ts'
 
-export const PLATFORMS = [...new Set(['linux_amd64', 'darwin_arm64', CURRENT_PLATFORM])]
+export const COMPANY_PLATFORMS = [...new Set(['linux_amd64', 'darwin_arm64', CURRENT_PLATFORM])]
 
-export const platformOf = ({ isLaptop }: Caller): string => (isLaptop ? 'darwin_arm64' : 'linux_amd64')
+export const getCallerPlatform = ({ isLaptop }: CompanyCaller): string => (isLaptop ? 'darwin_arm64' : 'linux_amd64')
 export const daysAgo = (days: number): Date => new Date(Date.now() - days * 86_400_000)
 
 /** Where and what to publish. */
-export interface Stage {
+export interface DemoPublishOptions {
   readonly origin: TestOrigin
   readonly inHouseDir: string
-  readonly callers: readonly Caller[]
+  readonly callers: readonly CompanyCaller[]
   /** The factor for the sizes of providers. */
   readonly scale: number
   readonly signal: AbortSignal | undefined
@@ -29,20 +29,32 @@ export interface Stage {
  * Publishes all versions of the providers that the callers use. To save time, only the archives that they download have
  * their full size.
  */
-export async function publishProviders({ origin, inHouseDir, callers, scale, signal }: Stage): Promise<void> {
-  const keys: Record<string, OriginKey> = {}
-  for (const [provider, { megabytes, ages }] of Object.entries(PROVIDERS)) {
+export async function publishProviders({
+  origin,
+  inHouseDir,
+  callers,
+  scale,
+  signal,
+}: DemoPublishOptions): Promise<void> {
+  const keys: Record<string, OriginSigningKey> = {}
+  for (const [provider, { megabytes, ages }] of Object.entries(COMPANY_PROVIDERS)) {
     if (!callers.some(({ uses }) => provider in uses)) continue
     const namespace = provider.split('/').at(-2) ?? ''
-    keys[namespace] ??= await createOriginKey({ userId: `${namespace} (demo)` })
+    keys[namespace] ??= await createOriginSigningKey({ userId: `${namespace} (demo)` })
     for (const [version, age] of Object.entries(ages)) {
       signal?.throwIfAborted()
-      const used = callers.filter(({ uses }) => uses[provider] === version).map(platformOf)
-      const isInHouse = provider.startsWith(IN_HOUSE)
+      const used = callers.filter(({ uses }) => uses[provider] === version).map(getCallerPlatform)
+      const isInHouse = provider.startsWith(IN_HOUSE_HOST)
       const bytes = Math.round(megabytes * 1e6 * scale * (1 - age / 2_000))
       const archiveBytes = (platform: string) => (isInHouse || used.includes(platform) ? bytes : undefined)
       const signed = { key: keys[namespace], signedAt: daysAgo(age) }
-      const { packages } = await origin.publish({ provider, version, platforms: PLATFORMS, archiveBytes, ...signed })
+      const { packages } = await origin.publish({
+        provider,
+        version,
+        platforms: COMPANY_PLATFORMS,
+        archiveBytes,
+        ...signed,
+      })
       if (isInHouse)
         for (const each of packages)
           await writeBackdated(join(inHouseDir, provider, each.filename), await each.bytes(), age)
@@ -51,21 +63,21 @@ export async function publishProviders({ origin, inHouseDir, callers, scale, sig
 }
 
 /** Publishes the module versions that the callers use. */
-export async function publishModules({ origin, inHouseDir, callers }: Stage): Promise<void> {
+export async function publishModules({ origin, inHouseDir, callers }: DemoPublishOptions): Promise<void> {
   for (const [module, version] of callers.flatMap(({ uses }) => Object.entries(uses))) {
-    if (!(module in MODULES)) continue
+    if (!(module in COMPANY_MODULES)) continue
     const files = moduleFiles(module, version)
-    if (module.startsWith(IN_HOUSE)) {
+    if (module.startsWith(IN_HOUSE_HOST)) {
       const zip = zipSync(Object.fromEntries(Object.entries(files).map(([name, text]) => [name, Buffer.from(text)])))
-      await writeBackdated(join(inHouseDir, module.replace(IN_HOUSE, 'modules'), `${version}.zip`), zip, 40)
-    } else publishFiles(origin, module, version, files)
+      await writeBackdated(join(inHouseDir, module.replace(IN_HOUSE_HOST, 'modules'), `${version}.zip`), zip, 40)
+    } else publishModuleFiles(origin, module, version, files)
   }
 }
 
 /** Publishes a module in a git repository, and returns its source. Undefined if git is not installed. */
 export async function publishRepository(origin: TestOrigin, opened: AsyncDisposableStack): Promise<string | undefined> {
   if (spawnSync('git', ['--version']).status !== 0) return undefined
-  const repository = opened.use(await GitRepository.create())
+  const repository = opened.use(await TestGitRepository.create())
   await repository.commit({ 'main.tf': '# The network of the demo.\n' }, { annotated: 'v1.4.0' })
   origin.serveGit('platform/network', { path: repository.path })
   return `git::https://${GIT_HOST}/git/platform/network.git?ref=v1.4.0`
@@ -100,7 +112,7 @@ variable "zones" {
 `,
     'README.md': `# ${name}
 
-Creates ${MODULES[module]}. This module is made up for the demo.
+Creates ${COMPANY_MODULES[module]}. This module is made up for the demo.
 
 ## Usage
 

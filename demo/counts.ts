@@ -1,8 +1,8 @@
-import type { LogEntry } from './mirror.ts'
-import type { SeenRequest } from './origin-process.ts'
+import type { MirrorLogEntry } from './mirror.ts'
+import type { ReceivedOriginRequest } from './origin-process.ts'
 
 /** A label for each kind of origin request, in the order in which a mirror sends them. */
-const ORIGIN_REQUEST_LABELS: Readonly<Record<SeenRequest['kind'], string>> = {
+const ORIGIN_REQUEST_LABELS: Readonly<Record<ReceivedOriginRequest['kind'], string>> = {
   discovery: 'discovery',
   versions: 'version list',
   download: 'download',
@@ -16,28 +16,28 @@ const ORIGIN_REQUEST_LABELS: Readonly<Record<SeenRequest['kind'], string>> = {
 }
 
 /** The log entries for requests of the network mirror protocol. */
-export function protocolRequests(entries: readonly LogEntry[]): LogEntry[] {
+export function filterProtocolRequests(entries: readonly MirrorLogEntry[]): MirrorLogEntry[] {
   return entries.filter(({ msg, provider }) => msg === 'request' && provider !== undefined)
 }
 
 /** For example, `2 index.json, 2 VERSION.json, …`. */
-export function countAsked(entries: readonly LogEntry[]): string {
+export function summarizeClientRequests(entries: readonly MirrorLogEntry[]): string {
   return formatCounts(entries.map(getRequestLabel))
 }
 
 /** For example, `1 discovery, 2 version list, …`. */
-export function countFetched(requests: readonly SeenRequest[]): string {
-  const kinds = Object.keys(ORIGIN_REQUEST_LABELS) as SeenRequest['kind'][]
+export function summarizeOriginRequests(requests: readonly ReceivedOriginRequest[]): string {
+  const kinds = Object.keys(ORIGIN_REQUEST_LABELS) as ReceivedOriginRequest['kind'][]
   const sorted = kinds.flatMap((kind) => requests.filter((request) => request.kind === kind))
   return formatCounts(sorted.map(({ kind }) => ORIGIN_REQUEST_LABELS[kind]))
 }
 
 /** For example, `6 hit, 2 stale`. */
-export function countOutcomes(entries: readonly LogEntry[]): string {
+export function summarizeCacheOutcomes(entries: readonly MirrorLogEntry[]): string {
   return formatCounts(entries.map(({ outcome }) => outcome ?? 'refused'))
 }
 
-function getRequestLabel({ method, route }: LogEntry): string {
+function getRequestLabel({ method, route }: MirrorLogEntry): string {
   if (route?.endsWith('/index.json')) return 'index.json'
   if (route?.endsWith('/:version.json')) return 'VERSION.json'
   return method === 'HEAD' ? 'archive (HEAD)' : 'archive'

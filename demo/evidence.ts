@@ -1,18 +1,18 @@
 import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
-import type { Cast } from './cast.ts'
-import type { LogEntry } from './mirror.ts'
-import type { SeenRequest } from './origin-process.ts'
-import { drawFlow, formatSize } from './picture.ts'
+import type { DemoContext } from './cast.ts'
+import type { MirrorLogEntry } from './mirror.ts'
+import type { ReceivedOriginRequest } from './origin-process.ts'
+import { drawTrafficDiagram, formatSize } from './picture.ts'
 
 /** Draws the traffic of one installation. `originRequests` is undefined if the origin has stopped. */
-export async function showFlow(
-  { screen, cache, client }: Cast,
-  clientRequests: readonly LogEntry[],
-  originRequests: readonly SeenRequest[] | undefined,
+export async function showTrafficDiagram(
+  { screen, cache, client }: DemoContext,
+  clientRequests: readonly MirrorLogEntry[],
+  originRequests: readonly ReceivedOriginRequest[] | undefined,
 ): Promise<void> {
   const archives = await cache.archives()
   screen.picture(
-    drawFlow({
+    drawTrafficDiagram({
       client: client.program,
       clientRequests: clientRequests.length,
       receivedBytes: clientRequests.reduce((sum, { bytes = 0 }) => sum + bytes, 0),
@@ -27,7 +27,7 @@ export async function showFlow(
 }
 
 /** Shows who signed the cached archives, according to the mirror's records. Returns the sorted key IDs. */
-export async function showVerification({ screen, cache }: Cast): Promise<string[]> {
+export async function showSigners({ screen, cache }: DemoContext): Promise<string[]> {
   const archives = await cache.archives()
   const signed = archives.filter(({ authentication }) => authentication.rule === 'signed-checksums')
   const signers = (await cache.releases()).flatMap(({ address, version, platforms }) => {
@@ -44,7 +44,7 @@ export async function showVerification({ screen, cache }: Cast): Promise<string[
 }
 
 /** Shows the hashes that the mirror lists for this platform. Returns the hashes of all platforms. */
-export async function showStatedHashes({ screen, mirror, cache }: Cast): Promise<Set<string>> {
+export async function showListedHashes({ screen, mirror, cache }: DemoContext): Promise<Set<string>> {
   const listed = new Set<string>()
   const lines: string[] = []
   for (const { address, version, platform } of await cache.archives()) {
@@ -60,7 +60,7 @@ export async function showStatedHashes({ screen, mirror, cache }: Cast): Promise
   return listed
 }
 
-export async function showCache({ screen, cache }: Cast): Promise<void> {
+export async function showCachedFiles({ screen, cache }: DemoContext): Promise<void> {
   const [archives, blobs] = [await cache.archives(), await cache.blobs()]
   const total = blobs.reduce((sum, { size }) => sum + size, 0)
   const lines = archives.map(({ filename, size }) => `${filename}, ${formatSize(size)}`)

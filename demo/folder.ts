@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
 import { networkMirrorConfig } from '../test/fixtures/terraform-cli.ts'
-import { CONFIGURATION_FILE, LOCK_FILE, type Requirement } from './client.ts'
-import type { OriginFacts } from './origin-process.ts'
+import { type DemoProviderRequirement, LOCK_FILE, MAIN_TF_FILE } from './client.ts'
+import type { OriginReadyMessage } from './origin-process.ts'
 
 /** The temporary directory for all files of the demo. It is removed on disposal. */
-export class DemoFolder implements AsyncDisposable {
+export class DemoDirectory implements AsyncDisposable {
   readonly path: string
   /** The shell variable that stands for the directory in the commands on the screen. */
   readonly variable = '$demo'
@@ -16,8 +16,8 @@ export class DemoFolder implements AsyncDisposable {
     this.path = path
   }
 
-  static async create(): Promise<DemoFolder> {
-    const directory = new DemoFolder(await mkdtemp(join(tmpdir(), 'terramirror-demo-')))
+  static async create(): Promise<DemoDirectory> {
+    const directory = new DemoDirectory(await mkdtemp(join(tmpdir(), 'terramirror-demo-')))
     for (const name of ['home', 'tmp']) await mkdir(join(directory.path, name))
     return directory
   }
@@ -42,7 +42,7 @@ export class DemoFolder implements AsyncDisposable {
   readonly shorten = (path: string): string => path.replace(this.path, this.variable)
 
   /** Writes the mirror's configuration and returns its path. */
-  async writeMirrorConfig({ host, address, caPem }: OriginFacts): Promise<string> {
+  async writeMirrorConfig({ host, address, caPem }: OriginReadyMessage): Promise<string> {
     await writeFile(join(this.path, 'origin-ca.pem'), caPem)
     return this.#write(
       'mirror.yaml',
@@ -63,12 +63,12 @@ export class DemoFolder implements AsyncDisposable {
   }
 
   /** Creates a directory with a configuration that requires these providers, and returns its path. */
-  async writeConfiguration(name: string, requirements: readonly Requirement[]): Promise<string> {
+  async writeConfiguration(name: string, requirements: readonly DemoProviderRequirement[]): Promise<string> {
     const lines = requirements.map(
       ({ name, source, version }) => `    ${name} = { source = "${source}", version = "${version}" }\n`,
     )
     await mkdir(join(this.path, name))
-    await this.#write(join(name, CONFIGURATION_FILE), `terraform {\n  required_providers {\n${lines.join('')}  }\n}\n`)
+    await this.#write(join(name, MAIN_TF_FILE), `terraform {\n  required_providers {\n${lines.join('')}  }\n}\n`)
     return join(this.path, name)
   }
 
@@ -76,7 +76,7 @@ export class DemoFolder implements AsyncDisposable {
   async cloneConfiguration(from: string, name: string): Promise<string> {
     const to = join(this.path, name)
     await mkdir(to)
-    for (const file of [CONFIGURATION_FILE, LOCK_FILE]) await cp(join(from, file), join(to, file))
+    for (const file of [MAIN_TF_FILE, LOCK_FILE]) await cp(join(from, file), join(to, file))
     return to
   }
 

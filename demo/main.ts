@@ -1,9 +1,9 @@
 import { writeFile } from 'node:fs/promises'
-import { DemoFolder } from './folder.ts'
-import { type DemoOptions, HELP, parseOptions } from './options.ts'
-import { Screen, speaksUnicode, wantsColours } from './screen.ts'
-import { BrokenPromise, tellStory } from './story.ts'
-import { drawSvg } from './svg.ts'
+import { DemoDirectory } from './folder.ts'
+import { DEMO_HELP, type DemoOptions, parseDemoOptions } from './options.ts'
+import { DemoScreen, shouldUseColors, supportsUnicode } from './screen.ts'
+import { BrokenPromise, runDemoWalkthrough } from './story.ts'
+import { renderTerminalSvg } from './svg.ts'
 
 /**
  * `npm run demo` shows what Terramirror does, with real programs on this machine. See `options.ts` for the usage and
@@ -18,13 +18,13 @@ process.exitCode = await main(process.argv.slice(2))
 async function main(args: readonly string[]): Promise<number> {
   let options: DemoOptions
   try {
-    options = parseOptions(args)
+    options = parseDemoOptions(args)
   } catch (error) {
-    process.stderr.write(`demo: ${(error as Error).message}\n\n${HELP}`)
+    process.stderr.write(`demo: ${(error as Error).message}\n\n${DEMO_HELP}`)
     return 2
   }
   if (options.help) {
-    process.stdout.write(HELP)
+    process.stdout.write(DEMO_HELP)
     return 0
   }
   const interrupted = createInterruptSignal()
@@ -35,7 +35,7 @@ async function main(args: readonly string[]): Promise<number> {
       return 0
     }
     await runDemo(screen, options, interrupted)
-    if (options.svg !== undefined) await writeFile(options.svg, drawSvg(screen.lines))
+    if (options.svg !== undefined) await writeFile(options.svg, renderTerminalSvg(screen.lines))
     return 0
   } catch (error) {
     if (interrupted.aborted) {
@@ -48,10 +48,10 @@ async function main(args: readonly string[]): Promise<number> {
 }
 
 /** Runs the demo. Afterward its processes have stopped, and its directory is removed unless `keep` is set. */
-async function runDemo(screen: Screen, { keep }: DemoOptions, signal: AbortSignal): Promise<void> {
-  const directory = await DemoFolder.create()
+async function runDemo(screen: DemoScreen, { keep }: DemoOptions, signal: AbortSignal): Promise<void> {
+  const directory = await DemoDirectory.create()
   try {
-    await tellStory(screen, directory, signal)
+    await runDemoWalkthrough(screen, directory, signal)
   } finally {
     if (!keep) await directory[Symbol.asyncDispose]()
   }
@@ -66,12 +66,12 @@ function createInterruptSignal(): AbortSignal {
   return controller.signal
 }
 
-function createScreen({ plain }: DemoOptions): Screen {
+function createScreen({ plain }: DemoOptions): DemoScreen {
   const { stdout, env } = process
-  return new Screen({
+  return new DemoScreen({
     write: (text) => stdout.write(text),
-    colors: !plain && wantsColours(env, stdout.isTTY === true),
-    unicode: speaksUnicode(env),
+    colors: !plain && shouldUseColors(env, stdout.isTTY === true),
+    unicode: supportsUnicode(env),
     pictures: !plain,
   })
 }

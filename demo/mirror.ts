@@ -3,7 +3,7 @@ import { delimiter, dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Agent, request } from 'undici'
-import type { VersionDocument } from '../src/terraform/protocol/network-mirror.ts'
+import type { MirrorVersionJson } from '../src/terraform/protocol/network-mirror.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
@@ -11,7 +11,7 @@ const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const POLL_TIMEOUT_MS = 20_000
 
 /** A line of the mirror's log about one request; other lines have another `msg`. */
-export interface LogEntry {
+export interface MirrorLogEntry {
   readonly msg: string
   readonly requestId?: string
   readonly method?: string
@@ -27,7 +27,7 @@ export interface LogEntry {
 }
 
 /** The mirror in its own process, started by the `start` script of package.json. */
-export class Mirror implements AsyncDisposable {
+export class DemoMirror implements AsyncDisposable {
   /** Base URL for clients; ends in `/`. */
   readonly url: string
   readonly caFile: string
@@ -62,7 +62,7 @@ export class Mirror implements AsyncDisposable {
   static async start(
     { configFile, dataDir, env }: { configFile: string; dataDir: string; env: NodeJS.ProcessEnv },
     signal: AbortSignal,
-  ): Promise<Mirror> {
+  ): Promise<DemoMirror> {
     await using stack = new AsyncDisposableStack()
     const { scripts } = JSON.parse(await readFile(join(ROOT, 'package.json'), 'utf8')) as { scripts: { start: string } }
     const child = stack.use(
@@ -85,7 +85,7 @@ export class Mirror implements AsyncDisposable {
     const tlsDir = join(dataDir, 'state', 'tls')
     const caPem = await readFile(join(tlsDir, 'ca.pem'), 'utf8')
     stack.move()
-    return new Mirror({ process: child, url, tlsDir, caPem, log, signal })
+    return new DemoMirror({ process: child, url, tlsDir, caPem, log, signal })
   }
 
   get pid(): number {
@@ -108,10 +108,10 @@ export class Mirror implements AsyncDisposable {
   }
 
   /** Fetches `VERSION.json`. Waits for the platform's `h1:` hash, which is computed in the background. */
-  async fetchVersionMetadata(provider: string, version: string, platform: string): Promise<VersionDocument> {
+  async fetchVersionMetadata(provider: string, version: string, platform: string): Promise<MirrorVersionJson> {
     const path = `${provider}/${version}.json`
-    const read = async () => JSON.parse((await this.get(path)).body.toString()) as VersionDocument
-    const complete = ({ archives }: VersionDocument): boolean =>
+    const read = async () => JSON.parse((await this.get(path)).body.toString()) as MirrorVersionJson
+    const complete = ({ archives }: MirrorVersionJson): boolean =>
       archives[platform]?.hashes.some((hash) => hash.startsWith('h1:')) === true
     return this.#pollUntil(read, complete)
   }
@@ -127,7 +127,7 @@ export class Mirror implements AsyncDisposable {
    * The log entries since the last call, including every request that has already been answered. The log is in order,
    * so an extra request marks the end. That request is omitted.
    */
-  async readNewLogEntries(): Promise<LogEntry[]> {
+  async readNewLogEntries(): Promise<MirrorLogEntry[]> {
     const { requestId } = await this.get('/healthz')
     const isMark = (line: string): boolean => line.includes(requestId)
     await this.#pollUntil(
@@ -137,7 +137,7 @@ export class Mirror implements AsyncDisposable {
     const mark = this.#log.findIndex(isMark)
     const fresh = this.#log.slice(this.#linesRead, mark < 0 ? undefined : mark)
     this.#linesRead = mark < 0 ? this.#log.length : mark + 1
-    return fresh.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as LogEntry)
+    return fresh.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as MirrorLogEntry)
   }
 
   /** Shuts down gracefully, and returns the exit code or signal. */

@@ -9,7 +9,7 @@ export interface DemoOptions {
   readonly svg: string | undefined
 }
 
-export const HELP = `Usage: npm run demo -- [--keep] [--plain] [--svg FILE]
+export const DEMO_HELP = `Usage: npm run demo -- [--keep] [--plain] [--svg FILE]
        npm run demo -- --serve
 
 Starts an origin registry and a mirror on this machine, installs providers through the mirror with terraform (or tofu;
@@ -26,7 +26,7 @@ Exit code: 0 all promises kept; 1 one was broken, or the demo failed; 2 wrong us
 `
 
 /** @throws TypeError if the arguments are invalid */
-export function parseOptions(args: readonly string[]): DemoOptions {
+export function parseDemoOptions(args: readonly string[]): DemoOptions {
   const { values } = parseArgs({
     args: [...args],
     options: {

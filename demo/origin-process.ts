@@ -1,6 +1,6 @@
 import { startOrigin } from '../test/fixtures/origin/origin.ts'
-import { createOriginKey } from '../test/fixtures/origin/origin-key.ts'
-import type { RequestKind } from '../test/fixtures/origin/origin-request.ts'
+import { createOriginSigningKey } from '../test/fixtures/origin/origin-key.ts'
+import type { OriginRequestKind } from '../test/fixtures/origin/origin-request.ts'
 import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 
 /**
@@ -9,23 +9,23 @@ import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
  */
 
 /** The message that the origin sends once it is listening. */
-export interface OriginFacts {
+export interface OriginReadyMessage {
   /** `127.0.0.1:PORT`. */
   readonly address: string
   readonly host: string
   readonly caPem: string
-  readonly published: readonly PublishedFacts[]
+  readonly published: readonly PublishedVersionInfo[]
 }
 
-export interface PublishedFacts {
+export interface PublishedVersionInfo {
   readonly provider: string
   readonly version: string
   readonly platforms: readonly string[]
   readonly keyId: string
 }
 
-export interface SeenRequest {
-  readonly kind: RequestKind
+export interface ReceivedOriginRequest {
+  readonly kind: OriginRequestKind
   readonly provider?: string
   readonly version?: string
   readonly platform?: string
@@ -33,7 +33,7 @@ export interface SeenRequest {
 }
 
 /** `requests` returns the requests so far. `tamper` publishes a new version and corrupts its archives. */
-export type OriginOrder = 'requests' | 'tamper'
+export type OriginCommand = 'requests' | 'tamper'
 
 const HOST = 'registry.example.test'
 /** The second provider's other platform, besides this machine's. */
@@ -42,29 +42,32 @@ const OTHER_PLATFORM = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'da
 const GADGET_BYTES = 6_000_000
 
 const origin = await startOrigin({ hosts: [HOST] })
-const gadgetKey = await createOriginKey({ userId: 'Gadget Works <release@gadget.example>' })
+const gadgetKey = await createOriginSigningKey({ userId: 'Gadget Works <release@gadget.example>' })
 const widget = { provider: 'acme/widget', key: origin.key, platforms: listPlatforms('linux_arm64', 'windows_amd64') }
 const gadget = { provider: 'acme/gadget', key: gadgetKey, platforms: listPlatforms() }
 
-process.on('message', ({ id, order }: { id: number; order: OriginOrder }) => {
+process.on('message', ({ id, order }: { id: number; order: OriginCommand }) => {
   void runCommand(order).then((result) => process.send?.({ id, result }))
 })
 process.once('disconnect', () => void origin[Symbol.asyncDispose]())
 
 const published = [await publish(widget, '1.0.0'), await publish({ ...gadget, archiveBytes: GADGET_BYTES }, '0.3.0')]
-process.send?.({ address: origin.address, host: HOST, caPem: origin.caPem, published } satisfies OriginFacts)
+process.send?.({ address: origin.address, host: HOST, caPem: origin.caPem, published } satisfies OriginReadyMessage)
 
 function listPlatforms(...more: string[]): string[] {
   return [...new Set([CURRENT_PLATFORM, OTHER_PLATFORM, ...more])]
 }
 
-async function publish(what: typeof widget & { archiveBytes?: number }, version: string): Promise<PublishedFacts> {
+async function publish(
+  what: typeof widget & { archiveBytes?: number },
+  version: string,
+): Promise<PublishedVersionInfo> {
   const release = await origin.publish({ ...what, version })
   const platforms = release.packages.map(({ platform }) => platform)
   return { provider: what.provider, version, platforms, keyId: what.key.keyId }
 }
 
-async function runCommand(order: OriginOrder): Promise<PublishedFacts | SeenRequest[]> {
+async function runCommand(order: OriginCommand): Promise<PublishedVersionInfo | ReceivedOriginRequest[]> {
   if (order === 'tamper') {
     const facts = await publish(widget, '1.1.0')
     origin.fault({ kind: 'archive', provider: facts.provider, version: facts.version }, { wrongBytes: true })

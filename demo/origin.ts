@@ -1,23 +1,28 @@
 import { fileURLToPath } from 'node:url'
-import type { OriginFacts, OriginOrder, PublishedFacts, SeenRequest } from './origin-process.ts'
+import type {
+  OriginCommand,
+  OriginReadyMessage,
+  PublishedVersionInfo,
+  ReceivedOriginRequest,
+} from './origin-process.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 /** Controls the origin registry's process. All data here comes from that process. */
-export class Origin implements AsyncDisposable {
-  readonly facts: OriginFacts
+export class DemoOrigin implements AsyncDisposable {
+  readonly facts: OriginReadyMessage
   readonly #process: OwnedProcess
   readonly #signal: AbortSignal
   #lastCommandId = 0
   #requestsRead = 0
 
-  private constructor(process: OwnedProcess, facts: OriginFacts, signal: AbortSignal) {
+  private constructor(process: OwnedProcess, facts: OriginReadyMessage, signal: AbortSignal) {
     this.#process = process
     this.facts = facts
     this.#signal = signal
   }
 
   /** @throws Error if the process cannot start, or the signal's reason if it aborts */
-  static async start(env: NodeJS.ProcessEnv, signal: AbortSignal): Promise<Origin> {
+  static async start(env: NodeJS.ProcessEnv, signal: AbortSignal): Promise<DemoOrigin> {
     await using stack = new AsyncDisposableStack()
     const program = fileURLToPath(new URL('origin-process.ts', import.meta.url))
     const child = stack.use(
@@ -27,8 +32,8 @@ export class Origin implements AsyncDisposable {
     child.readLines(child.child.stderr, (line) => {
       stderr += `\n${line}`
     })
-    const ready = new Promise<OriginFacts>((resolve) => {
-      child.child.once('message', (facts) => resolve(facts as OriginFacts))
+    const ready = new Promise<OriginReadyMessage>((resolve) => {
+      child.child.once('message', (facts) => resolve(facts as OriginReadyMessage))
     })
     const died = child.ended.then((how) => {
       throw new Error(`the origin ended with ${how} before it served${stderr}`)
@@ -36,7 +41,7 @@ export class Origin implements AsyncDisposable {
     const facts = await unlessAborted(Promise.race([ready, died]), signal)
     died.catch(() => undefined)
     stack.move()
-    return new Origin(child, facts, signal)
+    return new DemoOrigin(child, facts, signal)
   }
 
   get pid(): number {
@@ -44,16 +49,16 @@ export class Origin implements AsyncDisposable {
   }
 
   /** The requests received since the last call, oldest first. */
-  async newRequests(): Promise<SeenRequest[]> {
-    const requests = (await this.#send('requests')) as SeenRequest[]
+  async newRequests(): Promise<ReceivedOriginRequest[]> {
+    const requests = (await this.#send('requests')) as ReceivedOriginRequest[]
     const fresh = requests.slice(this.#requestsRead)
     this.#requestsRead = requests.length
     return fresh
   }
 
   /** Publishes a new, correctly signed version, but serves its archives with one byte changed. */
-  async tamper(): Promise<PublishedFacts> {
-    return (await this.#send('tamper')) as PublishedFacts
+  async tamper(): Promise<PublishedVersionInfo> {
+    return (await this.#send('tamper')) as PublishedVersionInfo
   }
 
   /** Stops the process, and returns the exit code or signal. */
@@ -65,7 +70,7 @@ export class Origin implements AsyncDisposable {
     return this.#process[Symbol.asyncDispose]()
   }
 
-  async #send(order: OriginOrder): Promise<unknown> {
+  async #send(order: OriginCommand): Promise<unknown> {
     const { child, ended } = this.#process
     this.#lastCommandId += 1
     const id = this.#lastCommandId

@@ -1,5 +1,5 @@
 /** The measured traffic of one installation. */
-export interface Flow {
+export interface InstallTraffic {
   readonly client: string
   /** The number of requests from the client to the mirror. */
   readonly clientRequests: number
@@ -11,7 +11,7 @@ export interface Flow {
 }
 
 /** Draws the requests between client, mirror and origin, and the size of the cache. */
-export function drawFlow(traffic: Flow): string[] {
+export function drawTrafficDiagram(traffic: InstallTraffic): string[] {
   const client = box([traffic.client])
   const mirror = box(['Terramirror'])
   const origin = box([traffic.fetched === undefined ? 'origin: gone' : 'origin registry'])

@@ -1,19 +1,19 @@
 import { createHash } from 'node:crypto'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import type { IndexDocument, VersionDocument } from '../src/terraform/protocol/network-mirror.ts'
+import type { MirrorIndexJson, MirrorVersionJson } from '../src/terraform/protocol/network-mirror.ts'
 import { assertVersion, sortByVersion } from '../src/terraform/protocol/versions/version.ts'
 import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
-import { type Client, INSTALL_DIR, LOCK_FILE, type Requirement } from './client.ts'
-import type { Mirror } from './mirror.ts'
+import { type DemoClient, type DemoProviderRequirement, LOCK_FILE, PROVIDER_INSTALL_DIR } from './client.ts'
+import type { DemoMirror } from './mirror.ts'
 
 /** Replaces the CLI if none is installed. It sends the same requests and checks the digest in the same way. */
 export function createProtocolClient(options: {
-  readonly mirror: Mirror
-  readonly requirements: readonly Requirement[]
+  readonly mirror: DemoMirror
+  readonly requirements: readonly DemoProviderRequirement[]
   /** Shortens a path for the commands on the screen. */
   readonly shorten: (path: string) => string
-}): Client {
+}): DemoClient {
   const { mirror, requirements, shorten } = options
   return {
     program: 'demo',
@@ -47,7 +47,7 @@ interface Locked {
 }
 
 async function installOne(task: {
-  mirror: Mirror
+  mirror: DemoMirror
   directory: string
   source: string
   locked: Locked | undefined
@@ -60,12 +60,12 @@ async function installOne(task: {
     if (status !== 200) throw new Refusal(`  ${JSON.parse(body.toString()).error}`)
     return { url, body }
   }
-  const { versions } = JSON.parse((await get(`${source}/index.json`)).body.toString()) as IndexDocument
+  const { versions } = JSON.parse((await get(`${source}/index.json`)).body.toString()) as MirrorIndexJson
   const newest = sortByVersion(Object.keys(versions).map(assertVersion), (version) => version).at(-1)
   const version = locked?.version ?? newest
   if (version === undefined) throw new Refusal(`  ${source} has no version`)
   const metadata = await get(`${source}/${version}.json`)
-  const { archives } = JSON.parse(metadata.body.toString()) as VersionDocument
+  const { archives } = JSON.parse(metadata.body.toString()) as MirrorVersionJson
   const archive = archives[CURRENT_PLATFORM]
   if (archive === undefined) throw new Refusal(`  ${source} ${version} is not there for ${CURRENT_PLATFORM}`)
   const { body } = await get(new URL(archive.url, metadata.url).href)
@@ -73,7 +73,7 @@ async function installOne(task: {
   const accepted: readonly string[] = locked?.hashes ?? archive.hashes
   if (!accepted.includes(digest)) throw new Refusal(`  its digest is ${digest}, which nobody stated`)
   transcript.push(`  its digest is the stated ${digest}`)
-  const file = join(directory, INSTALL_DIR, source, version, CURRENT_PLATFORM, 'archive.zip')
+  const file = join(directory, PROVIDER_INSTALL_DIR, source, version, CURRENT_PLATFORM, 'archive.zip')
   await mkdir(dirname(file), { recursive: true })
   await writeFile(file, body)
   return { version, hashes: [digest] }

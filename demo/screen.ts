@@ -1,7 +1,7 @@
 import { stripVTControlCharacters, styleText } from 'node:util'
 
 /** Where the demo writes, and what that output can display. */
-export interface ScreenOptions {
+export interface DemoScreenOptions {
   readonly write: (text: string) => void
   readonly colors: boolean
   /** If false, lines and symbols are drawn in ASCII. */
@@ -27,12 +27,12 @@ const ASCII: Readonly<Record<string, string>> = {
 }
 
 /** Prints the demo's output line by line, and records every line with its colors. */
-export class Screen {
+export class DemoScreen {
   /** Every line so far, with ANSI colors and box characters. */
   readonly lines: string[] = []
-  readonly #options: ScreenOptions
+  readonly #options: DemoScreenOptions
 
-  constructor(options: ScreenOptions) {
+  constructor(options: DemoScreenOptions) {
     this.#options = options
   }
 
@@ -108,12 +108,12 @@ function toAscii(text: string): string {
 }
 
 /** Whether the locale of an environment can show more than ASCII. */
-export function speaksUnicode(env: NodeJS.ProcessEnv): boolean {
+export function supportsUnicode(env: NodeJS.ProcessEnv): boolean {
   const locale = [env.LC_ALL, env.LC_CTYPE, env.LANG].find((value) => value !== undefined && value !== '')
   return /utf-?8/i.test(locale ?? '')
 }
 
 /** True on a terminal that supports colors, unless NO_COLOR is set. */
-export function wantsColours(env: NodeJS.ProcessEnv, isTerminal: boolean): boolean {
+export function shouldUseColors(env: NodeJS.ProcessEnv, isTerminal: boolean): boolean {
   return isTerminal && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb'
 }

@@ -1,14 +1,14 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
-import { causeTrouble, openShowcase } from './showcase.ts'
+import { simulateIncidents, startShowcaseMirror } from './showcase.ts'
 
 /** Runs a populated mirror until the signal aborts, then removes it. */
 export async function serveShowcase(write: (text: string) => void, signal: AbortSignal): Promise<void> {
   write(`Filling the mirror of a made-up company with a month of traffic. All files, signing keys and callers are invented,
 and nothing is downloaded from the network. This takes about a minute and 1.2 GB of temporary space…
 `)
-  await using showcase = await openShowcase('full', signal)
-  await causeTrouble(showcase)
+  await using showcase = await startShowcaseMirror('full', signal)
+  await simulateIncidents(showcase)
   const { mirror, tokens } = showcase
   if (signal.aborted) return
   write(`

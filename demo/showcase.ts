@@ -5,38 +5,47 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import manifest from '../package.json' with { type: 'json' }
-import { askAdmin } from '../test/fixtures/admin-client.ts'
-import { type Ask, type LocalMirror, startMirror } from '../test/fixtures/mirror-fixture.ts'
+import { requestAdmin } from '../test/fixtures/admin-client.ts'
+import { type InProcessTestMirror, type MirrorRequestOptions, startMirror } from '../test/fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../test/fixtures/origin/origin.ts'
-import { createOriginKey } from '../test/fixtures/origin/origin-key.ts'
+import { createOriginSigningKey } from '../test/fixtures/origin/origin-key.ts'
 import { startReleaseSite } from '../test/fixtures/release-site.ts'
-import { IssuerKey } from '../test/server/access/issuer.ts'
+import { TestJwtSigningKey } from '../test/server/access/issuer.ts'
 import { ISSUER_HOST } from '../test/server/access/two-teams.ts'
-import { CALLERS, type Caller, GIT_HOST, IN_HOUSE, MODULES, PROVIDERS, REGISTRY, VENDOR } from './company.ts'
-import { configure, MINIMUM_AGE_DAYS } from './company-configuration.ts'
-import { scheduleOperators } from './company-operators.ts'
 import {
+  COMPANY_CALLERS,
+  COMPANY_MODULES,
+  COMPANY_PROVIDERS,
+  type CompanyCaller,
+  GIT_HOST,
+  IN_HOUSE_HOST,
+  REGISTRY_HOST,
+  VENDOR_HOST,
+} from './company.ts'
+import { buildCompanyConfig, MINIMUM_AGE_DAYS } from './company-configuration.ts'
+import { scheduleAdminActions } from './company-operators.ts'
+import {
+  COMPANY_PLATFORMS,
   daysAgo,
-  PLATFORMS,
-  platformOf,
+  getCallerPlatform,
   publishModules,
   publishProviders,
   publishRepository,
 } from './company-releases.ts'
 
-const OLD_ENOUGH = { platforms: PLATFORMS, signedAt: daysAgo(10) }
+const OLD_ENOUGH = { platforms: COMPANY_PLATFORMS, signedAt: daysAgo(10) }
 const SIZES = {
-  full: { days: 30, callers: CALLERS, scale: 1 },
+  full: { days: 30, callers: COMPANY_CALLERS, scale: 1 },
   /** For tests. */
-  small: { days: 0, callers: CALLERS.slice(0, 1), scale: 0.0001 },
+  small: { days: 0, callers: COMPANY_CALLERS.slice(0, 1), scale: 0.0001 },
 }
 
 /** A running mirror with its origin. Disposing stops both and removes their files. */
-export interface Showcase extends AsyncDisposable {
-  readonly mirror: LocalMirror
+export interface ShowcaseMirror extends AsyncDisposable {
+  readonly mirror: InProcessTestMirror
   readonly origin: TestOrigin
   /** The credentials of a CI job. */
-  readonly asJob: Ask
+  readonly asJob: MirrorRequestOptions
   /** Admin tokens by role. */
   readonly tokens: { readonly write: string; readonly read: string }
 }
@@ -45,10 +54,12 @@ export interface Showcase extends AsyncDisposable {
  * Starts a made-up company's mirror on this machine, and populates it with real requests. Its clock is set back
  * meanwhile, so that it has a history. The newest releases are still below their minimum age.
  */
-export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSignal): Promise<Showcase> {
+export async function startShowcaseMirror(size: keyof typeof SIZES, signal?: AbortSignal): Promise<ShowcaseMirror> {
   const { days, callers, scale } = SIZES[size]
   await using opened = new AsyncDisposableStack()
-  const origin = opened.use(await startOrigin({ hosts: [REGISTRY, VENDOR, IN_HOUSE, GIT_HOST, ISSUER_HOST] }))
+  const origin = opened.use(
+    await startOrigin({ hosts: [REGISTRY_HOST, VENDOR_HOST, IN_HOUSE_HOST, GIT_HOST, ISSUER_HOST] }),
+  )
   const site = opened.use(await startReleaseSite())
   const directory = opened.use(await mkdtempDisposable(join(tmpdir(), 'terramirror-showcase-'))).path
   const publishOptions = { origin, inHouseDir: join(directory, 'in-house'), callers, scale, signal }
@@ -56,23 +67,23 @@ export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSigna
   await publishProviders(publishOptions)
   await publishModules(publishOptions)
   const repository = await publishRepository(origin, opened)
-  const issuer = new IssuerKey().publishAt(origin)
+  const issuer = new TestJwtSigningKey().publishAt(origin)
   const secret = randomBytes(16)
   const getToken = (name: string) => hash('sha256', secret.toString('hex') + name).slice(0, 32)
-  const getAuthHeaders = ({ name, team, isLaptop }: Caller) => ({
+  const getAuthHeaders = ({ name, team, isLaptop }: CompanyCaller) => ({
     authorization: `Bearer ${isLaptop ? getToken(name) : issuer.jwt({ repository: name, team, sub: `repo:${name}` })}`,
   })
   let daysBehind = days
   const mirror = opened.use(
     await startMirror({
-      origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY, VENDOR] },
+      origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY_HOST, VENDOR_HOST] },
       directory,
-      config: configure({ origin, site, callers, hasGit: repository !== undefined }, getToken),
+      config: buildCompanyConfig({ origin, site, callers, hasGit: repository !== undefined }, getToken),
       version: manifest.version,
       now: () => daysAgo(daysBehind).getTime(),
     }),
   )
-  const replayAdminActions = scheduleOperators(mirror, (name) =>
+  const replayAdminActions = scheduleAdminActions(mirror, (name) =>
     name.includes('/') ? issuer.jwt({ repository: name, sub: `repo:${name}` }) : getToken(name),
   )
   for (const { caller, age } of scheduleRuns(callers, days)) {
@@ -82,18 +93,21 @@ export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSigna
       listDownloads(caller, age).map((path) => download(mirror, path, getAuthHeaders(caller).authorization)),
     )
     // Reading the history records the traffic under the current hour.
-    await askAdmin(mirror, '/usage?limit=1')
+    await requestAdmin(mirror, '/usage?limit=1')
     await replayAdminActions(1 - age / Math.max(days, 1))
   }
   await origin.publish({ ...OLD_ENOUGH, provider: 'hashicorp/dns', version: '3.4.3', archiveBytes: 6_400_000 * scale })
   // A version list makes the mirror look up the age of the newest release.
-  const asJob = { headers: getAuthHeaders(callers[0] as Caller) }
+  const asJob = { headers: getAuthHeaders(callers[0] as CompanyCaller) }
   await mirror.index('hashicorp/aws', asJob)
   await mirror.version('hashicorp/aws', '6.22.0', asJob)
   await mirror.request((await site.publish('terraform', '1.13.5')).archive)
   if (repository !== undefined) {
-    const { json } = await askAdmin(mirror, '/warm', { method: 'POST', body: { modules: [{ source: repository }] } })
-    await askAdmin(mirror, `/jobs/${json.id}/events`)
+    const { json } = await requestAdmin(mirror, '/warm', {
+      method: 'POST',
+      body: { modules: [{ source: repository }] },
+    })
+    await requestAdmin(mirror, `/jobs/${json.id}/events`)
   }
   const resources = opened.move()
   const tokens = { write: getToken('oncall'), read: getToken('auditor') }
@@ -104,24 +118,27 @@ export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSigna
  * Gives the operator something to investigate: a bad signature, a republished release, missing versions and a failing
  * origin.
  */
-export async function causeTrouble({ origin, mirror, asJob }: Showcase): Promise<void> {
-  const listedKeys = [await createOriginKey()]
+export async function simulateIncidents({ origin, mirror, asJob }: ShowcaseMirror): Promise<void> {
+  const listedKeys = [await createOriginSigningKey()]
   await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/beacon', version: '0.9.3', listedKeys })
   await mirror.version('lumenfold/beacon', '0.9.3', asJob)
-  await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: PLATFORMS })
-  await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: 'brightwharf/dockyard', version: '2.4.1' } })
+  await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: COMPANY_PLATFORMS })
+  await requestAdmin(mirror, '/refresh', {
+    method: 'POST',
+    body: { address: 'brightwharf/dockyard', version: '2.4.1' },
+  })
   // After a failed init, exec asks the mirror why, which puts these on the wanted list.
   for (const requirement of [
     'hashicorp/random?version=3.9.0&platform=linux_amd64',
     'terraform-aws-modules/vpc/aws?version=7.0.0',
   ])
-    await mirror.request(`/v1/client/explain/${REGISTRY}/${requirement}`, asJob)
-  origin.fault({ host: VENDOR }, { status: 503 })
-  await mirror.index(`${VENDOR}/lumenfold/waf`, asJob)
+    await mirror.request(`/v1/client/explain/${REGISTRY_HOST}/${requirement}`, asJob)
+  origin.fault({ host: VENDOR_HOST }, { status: 503 })
+  await mirror.index(`${VENDOR_HOST}/lumenfold/waf`, asJob)
 }
 
 /** Discards the response in one reused buffer. An HTTP client would allocate gigabytes, which takes much longer. */
-async function download({ url, caPem }: LocalMirror, path: string, authorization: string): Promise<void> {
+async function download({ url, caPem }: InProcessTestMirror, path: string, authorization: string): Promise<void> {
   const { host, port } = new URL(url)
   const buffer = Buffer.alloc(16_384)
   let start = ''
@@ -146,20 +163,23 @@ async function download({ url, caPem }: LocalMirror, path: string, authorization
  * How many days ago each `init` ran, oldest first. Every caller runs on the first day, the first caller runs last, and
  * weekends are quiet.
  */
-function scheduleRuns(callers: readonly Caller[], days: number): { caller: Caller; age: number }[] {
+function scheduleRuns(callers: readonly CompanyCaller[], days: number): { caller: CompanyCaller; age: number }[] {
   const ages: number[] = days > 0 ? callers.map(() => days) : []
   for (let age = days; age > 0; age -= daysAgo(age).getUTCDay() % 6 === 0 ? 0.6 : 0.26) ages.push(age)
-  return [...ages, 0].map((age, index) => ({ age, caller: callers[(ages.length - index) % callers.length] as Caller }))
+  return [...ages, 0].map((age, index) => ({
+    age,
+    caller: callers[(ages.length - index) % callers.length] as CompanyCaller,
+  }))
 }
 
 /** The requests of one `init`, without providers that were still too new that many days ago. */
-function listDownloads(caller: Caller, age: number): string[] {
+function listDownloads(caller: CompanyCaller, age: number): string[] {
   return Object.entries(caller.uses).flatMap(([name, version]) => {
-    const address = name.includes('.') ? name : `${REGISTRY}/${name}`
-    if (name in MODULES) return `/v1/modules/${address}/${version}/archive/module.tar.gz`
+    const address = name.includes('.') ? name : `${REGISTRY_HOST}/${name}`
+    if (name in COMPANY_MODULES) return `/v1/modules/${address}/${version}/archive/module.tar.gz`
     // The mirror signs in-house providers by the real clock, so it cannot serve them in the past.
-    if (name.startsWith(IN_HOUSE) && age > 0) return []
-    if ((PROVIDERS[name]?.ages[version] ?? 0) - age < MINIMUM_AGE_DAYS) return []
-    return `/providers/${address}/${version}/${platformOf(caller)}/archive.zip`
+    if (name.startsWith(IN_HOUSE_HOST) && age > 0) return []
+    if ((COMPANY_PROVIDERS[name]?.ages[version] ?? 0) - age < MINIMUM_AGE_DAYS) return []
+    return `/providers/${address}/${version}/${getCallerPlatform(caller)}/archive.zip`
   })
 }

@@ -1,23 +1,28 @@
-import { Cache } from './cache.ts'
-import type { Cast } from './cast.ts'
+import { CacheReader } from './cache.ts'
+import type { DemoContext } from './cast.ts'
 import { createCliClient } from './cli-client.ts'
 import {
-  type Client,
-  CONFIGURATION_FILE,
-  findProgram,
-  hashesLockedIn,
-  type InstallOptions,
-  installedIn,
+  type DemoClient,
+  type DemoInstallOptions,
+  type DemoProviderRequirement,
+  findProgramOnPath,
+  hashInstalledProviders,
   LOCK_FILE,
-  type Requirement,
+  MAIN_TF_FILE,
+  readLockFileHashes,
 } from './client.ts'
-import { countAsked, countFetched, countOutcomes, protocolRequests } from './counts.ts'
-import { showCache, showFlow, showStatedHashes, showVerification } from './evidence.ts'
-import type { DemoFolder } from './folder.ts'
-import { type LogEntry, Mirror } from './mirror.ts'
-import { Origin } from './origin.ts'
+import {
+  filterProtocolRequests,
+  summarizeCacheOutcomes,
+  summarizeClientRequests,
+  summarizeOriginRequests,
+} from './counts.ts'
+import { showCachedFiles, showListedHashes, showSigners, showTrafficDiagram } from './evidence.ts'
+import type { DemoDirectory } from './folder.ts'
+import { DemoMirror, type MirrorLogEntry } from './mirror.ts'
+import { DemoOrigin } from './origin.ts'
 import { createProtocolClient } from './protocol-client.ts'
-import type { Screen } from './screen.ts'
+import type { DemoScreen } from './screen.ts'
 
 /** The mirror failed one of the demo's checks. */
 export class BrokenPromise extends Error {}
@@ -27,14 +32,18 @@ export class BrokenPromise extends Error {}
  * origin. Its processes have stopped when it returns or throws.
  * @throws BrokenPromise if a check fails, or the signal's reason if it aborts
  */
-export async function tellStory(screen: Screen, directory: DemoFolder, signal: AbortSignal): Promise<void> {
+export async function runDemoWalkthrough(
+  screen: DemoScreen,
+  directory: DemoDirectory,
+  signal: AbortSignal,
+): Promise<void> {
   screen.print('Terramirror, shown on this machine alone: an origin registry, a mirror, and a client that installs')
   screen.print('two providers. Every fact is read from their logs, documents and files while it happens.')
 
   screen.heading('1. Start an origin and a mirror')
-  await using origin = await Origin.start(directory.env, signal)
+  await using origin = await DemoOrigin.start(directory.env, signal)
   const configFile = await directory.writeMirrorConfig(origin.facts)
-  await using mirror = await Mirror.start({ configFile, dataDir: directory.dataDir, env: directory.env }, signal)
+  await using mirror = await DemoMirror.start({ configFile, dataDir: directory.dataDir, env: directory.env }, signal)
   const requirements = listRequirements(origin)
   const client = await chooseClient({ directory, mirror, requirements, signal })
   const context = {
@@ -44,7 +53,7 @@ export async function tellStory(screen: Screen, directory: DemoFolder, signal: A
     mirror,
     client,
     requirements,
-    cache: new Cache(directory.dataDir),
+    cache: new CacheReader(directory.dataDir),
   }
   introduce(context, configFile)
 
@@ -55,7 +64,7 @@ export async function tellStory(screen: Screen, directory: DemoFolder, signal: A
   await stopMirror(context)
 }
 
-function listRequirements({ facts }: Origin): Requirement[] {
+function listRequirements({ facts }: DemoOrigin): DemoProviderRequirement[] {
   return facts.published.map(({ provider, version }) => ({
     name: provider.slice(provider.lastIndexOf('/') + 1),
     source: `${facts.host}/${provider}`,
@@ -64,20 +73,20 @@ function listRequirements({ facts }: Origin): Requirement[] {
 }
 
 async function chooseClient(parts: {
-  directory: DemoFolder
-  mirror: Mirror
-  requirements: readonly Requirement[]
+  directory: DemoDirectory
+  mirror: DemoMirror
+  requirements: readonly DemoProviderRequirement[]
   signal: AbortSignal
-}): Promise<Client> {
+}): Promise<DemoClient> {
   const { directory, mirror, requirements, signal } = parts
   const { shorten, env } = directory
-  const program = findProgram(['terraform', 'tofu'])
+  const program = findProgramOnPath(['terraform', 'tofu'])
   if (program === undefined) return createProtocolClient({ mirror, requirements, shorten })
   const cliConfigFile = await directory.writeCliConfig(mirror.url)
   return createCliClient({ program, env, cliConfigFile, caBundleFile: mirror.caBundleFile, signal, shorten })
 }
 
-function introduce({ screen, directory, origin, mirror, client }: Cast, configFile: string): void {
+function introduce({ screen, directory, origin, mirror, client }: DemoContext, configFile: string): void {
   const { address, host, published } = origin.facts
   screen.command(`${directory.variable.slice(1)}=${directory.path}`)
   screen.command(`npm start -- --config ${directory.shorten(configFile)}`)
@@ -93,32 +102,32 @@ function introduce({ screen, directory, origin, mirror, client }: Cast, configFi
 }
 
 /** Returns the digest of each installed package, by its directory. */
-async function installFirst(context: Cast, directory: string): Promise<Map<string, string>> {
+async function installFirst(context: DemoContext, directory: string): Promise<Map<string, string>> {
   const { screen, origin, client } = context
   screen.heading('2. Install through the mirror')
   screen.command(`cd ${context.directory.shorten(directory)}`)
   screen.command(client.setUp)
   const { ok, clientRequests } = await install(context, directory, { upgrade: false })
   const fetched = await origin.newRequests()
-  await showFlow(context, clientRequests, fetched)
-  screen.facts('asked', [countAsked(clientRequests)])
-  screen.facts('fetched', [countFetched(fetched)])
-  const keyIds = await showVerification(context)
-  const listed = await showStatedHashes(context)
-  await showCache(context)
+  await showTrafficDiagram(context, clientRequests, fetched)
+  screen.facts('asked', [summarizeClientRequests(clientRequests)])
+  screen.facts('fetched', [summarizeOriginRequests(fetched)])
+  const keyIds = await showSigners(context)
+  const listed = await showListedHashes(context)
+  await showCachedFiles(context)
 
-  const installed = await installedIn(directory)
+  const installed = await hashInstalledProviders(directory)
   const expected = origin.facts.published
   check(screen, ok && installed.size === expected.length, `${client.program} installed ${installed.size} providers`)
   const originKeyIds = expected.map(({ keyId }) => keyId).toSorted()
   check(screen, keyIds.join() === originKeyIds.join(), 'the keys that vouched are the keys that the origin signs with')
-  const locked = await hashesLockedIn(directory)
+  const locked = await readLockFileHashes(directory)
   const known = locked.length > 0 && locked.every((hash) => listed.has(hash))
   check(screen, known, `the ${locked.length} hashes in the lock file are hashes that the mirror stated`)
   return installed
 }
 
-async function installTamperedVersion(context: Cast, directory: string): Promise<void> {
+async function installTamperedVersion(context: DemoContext, directory: string): Promise<void> {
   const { screen, origin, mirror, cache, client } = context
   screen.heading('3. The origin falsifies a new version')
   const { provider, version, keyId } = await origin.tamper()
@@ -132,7 +141,7 @@ async function installTamperedVersion(context: Cast, directory: string): Promise
   const { ok, clientRequests } = await install(context, directory, { upgrade: true })
   const fetched = (await origin.newRequests()).filter(({ kind }) => kind === 'archive')
   screen.facts('fetched', [
-    `${countFetched(fetched)} from the origin, which answered ${fetched.map(({ status }) => status).join(', ')}`,
+    `${summarizeOriginRequests(fetched)} from the origin, which answered ${fetched.map(({ status }) => status).join(', ')}`,
   ])
   const rejection = clientRequests.findLast(({ err }) => err !== undefined)
   screen.facts('refused', [
@@ -145,7 +154,7 @@ async function installTamperedVersion(context: Cast, directory: string): Promise
     !ok && rejection?.err?.code === 'CHECKSUM_MISMATCH',
     `the mirror refused it, and ${client.program} failed`,
   )
-  const packageDirs = [...(await installedIn(directory)).keys()]
+  const packageDirs = [...(await hashInstalledProviders(directory)).keys()]
   check(
     screen,
     !packageDirs.some((packageDir) => packageDir.includes(`/${version}/`)),
@@ -155,7 +164,11 @@ async function installTamperedVersion(context: Cast, directory: string): Promise
   check(screen, !blobs.some(({ digest }) => digest === rejection?.err?.actual), 'the false bytes are not in the cache')
 }
 
-async function installWithoutOrigin(context: Cast, first: string, before: ReadonlyMap<string, string>): Promise<void> {
+async function installWithoutOrigin(
+  context: DemoContext,
+  first: string,
+  before: ReadonlyMap<string, string>,
+): Promise<void> {
   const { screen, origin, client } = context
   screen.heading('4. The origin is gone; install again elsewhere')
   screen.command(`kill ${origin.pid}`)
@@ -164,16 +177,16 @@ async function installWithoutOrigin(context: Cast, first: string, before: Readon
   const directory = await context.directory.cloneConfiguration(first, 'second')
   const [from, to] = [shorten(first), shorten(directory)]
   screen.command(`mkdir ${to} && cd ${to}`)
-  screen.command(`cp ${from}/${CONFIGURATION_FILE} ${from}/${LOCK_FILE} .`)
+  screen.command(`cp ${from}/${MAIN_TF_FILE} ${from}/${LOCK_FILE} .`)
   screen.command(client.setUp)
   const { ok, clientRequests } = await install(context, directory, { upgrade: false })
-  await showFlow(context, clientRequests, undefined)
-  screen.facts('asked', [countAsked(clientRequests)])
-  screen.facts('answered', [countOutcomes(clientRequests)])
+  await showTrafficDiagram(context, clientRequests, undefined)
+  screen.facts('asked', [summarizeClientRequests(clientRequests)])
+  screen.facts('answered', [summarizeCacheOutcomes(clientRequests)])
   const loggedError = clientRequests.find(({ err }) => err !== undefined)?.err
   if (loggedError !== undefined) screen.facts('log', [`${loggedError.code}: ${loggedError.message}`])
 
-  const after = await installedIn(directory)
+  const after = await hashInstalledProviders(directory)
   const same = [...before].every(([packageDir, digest]) => after.get(packageDir) === digest)
   check(
     screen,
@@ -182,7 +195,7 @@ async function installWithoutOrigin(context: Cast, first: string, before: Readon
   )
 }
 
-async function stopMirror({ screen, mirror }: Cast): Promise<void> {
+async function stopMirror({ screen, mirror }: DemoContext): Promise<void> {
   screen.heading('5. End')
   const outcome = await mirror.stop()
   check(screen, outcome === 0, `the mirror stopped in good order, with exit code ${outcome}`)
@@ -190,19 +203,19 @@ async function stopMirror({ screen, mirror }: Cast): Promise<void> {
 
 /** Shows the command, runs the client, and returns the client's requests from the mirror's log. */
 async function install(
-  { screen, mirror, client }: Cast,
+  { screen, mirror, client }: DemoContext,
   directory: string,
-  options: InstallOptions,
-): Promise<{ ok: boolean; clientRequests: LogEntry[] }> {
+  options: DemoInstallOptions,
+): Promise<{ ok: boolean; clientRequests: MirrorLogEntry[] }> {
   const command = client.command(options)
   if (command !== undefined) screen.command(command)
   await mirror.readNewLogEntries()
   const { ok, transcript } = await client.install(directory, options)
   screen.output(transcript)
-  return { ok, clientRequests: protocolRequests(await mirror.readNewLogEntries()) }
+  return { ok, clientRequests: filterProtocolRequests(await mirror.readNewLogEntries()) }
 }
 
-function check(screen: Screen, passed: boolean, text: string): void {
+function check(screen: DemoScreen, passed: boolean, text: string): void {
   screen.checkResult(passed, text)
   if (!passed) throw new BrokenPromise(text)
 }

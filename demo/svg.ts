@@ -35,7 +35,7 @@ interface Run {
 }
 
 /** Renders lines with ANSI colors as a terminal window. */
-export function drawSvg(lines: readonly string[], title = 'npm run demo'): string {
+export function renderTerminalSvg(lines: readonly string[], title = 'npm run demo'): string {
   const columns = Math.max(...lines.map((line) => stripVTControlCharacters(line).length))
   const width = columns * CELL.width + 2 * MARGIN.side
   const height = lines.length * CELL.height + MARGIN.top + MARGIN.bottom

@@ -1,8 +1,8 @@
 import { cp, glob, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, join, resolve } from 'node:path'
-import { UNBUNDLED, UNBUNDLED_FILES } from '../src/base/runtime/unbundled.ts'
-import { PROJECT, writeBundle } from './bundle.ts'
-import { collectLicences } from './licences.ts'
+import { UNBUNDLED_PACKAGE_FILES, UNBUNDLED_PACKAGES } from '../src/base/runtime/unbundled.ts'
+import { PROJECT_ROOT, writeProgramBundle } from './bundle.ts'
+import { collectLicenseTexts } from './licences.ts'
 import { createSbom, type SbomSubject } from './sbom.ts'
 
 /** The project's `package.json`. */
@@ -12,7 +12,7 @@ interface Manifest extends SbomSubject {
 }
 
 /** The result of `writeApplicationDirectory`. */
-export interface Application {
+export interface PackagedApplication {
   readonly manifest: SbomSubject
   /** The sorted directories of its packages, bundled or not, relative to the project root. */
   readonly packages: readonly string[]
@@ -28,23 +28,23 @@ export interface Application {
  *     LICENSE, THIRD-PARTY-LICENSES.txt
  *     sbom.cdx.json  the packages in it (CycloneDX)
  */
-export async function writeApplication(directory: string): Promise<Application> {
+export async function writeApplicationDirectory(directory: string): Promise<PackagedApplication> {
   const target = resolve(directory)
   await rm(target, { recursive: true, force: true })
   await mkdir(target, { recursive: true })
-  const manifest = JSON.parse(await readFile(join(PROJECT, 'package.json'), 'utf8')) as Manifest
+  const manifest = JSON.parse(await readFile(join(PROJECT_ROOT, 'package.json'), 'utf8')) as Manifest
   const { name, version, license } = manifest
   await writeFile(
     join(target, 'package.json'),
     `${JSON.stringify({ name, version, license, type: 'module' }, null, 2)}\n`,
   )
-  const bundle = await writeBundle(join(target, 'dist'))
-  for (const unbundled of UNBUNDLED) await copyPackage(unbundled, join(target, 'node_modules', unbundled))
-  const packages = [...bundle.packages, ...UNBUNDLED.map((each) => `node_modules/${each}`)].sort()
-  const gpl = await readFile(join(PROJECT, 'packaging/files/GPL-3.0.txt'), 'utf8')
-  await cp(join(PROJECT, 'LICENSE'), join(target, 'LICENSE'))
+  const bundle = await writeProgramBundle(join(target, 'dist'))
+  for (const unbundled of UNBUNDLED_PACKAGES) await copyPackage(unbundled, join(target, 'node_modules', unbundled))
+  const packages = [...bundle.packages, ...UNBUNDLED_PACKAGES.map((each) => `node_modules/${each}`)].sort()
+  const gpl = await readFile(join(PROJECT_ROOT, 'packaging/files/GPL-3.0.txt'), 'utf8')
+  await cp(join(PROJECT_ROOT, 'LICENSE'), join(target, 'LICENSE'))
   await copyDocumentation(target, manifest.files)
-  await writeFile(join(target, 'THIRD-PARTY-LICENSES.txt'), `${collectLicences(packages)}${gpl}`)
+  await writeFile(join(target, 'THIRD-PARTY-LICENSES.txt'), `${collectLicenseTexts(packages)}${gpl}`)
   await writeFile(join(target, 'sbom.cdx.json'), createSbom(manifest, packages))
   return { manifest, packages }
 }
@@ -52,17 +52,18 @@ export async function writeApplication(directory: string): Promise<Application> 
 /** Copies everything that npm packs besides the program: the documentation, and the files that it links to. */
 async function copyDocumentation(target: string, packed: readonly string[]): Promise<void> {
   for (const path of ['README.md', ...packed.filter((name) => name !== 'dist')]) {
-    await cp(join(PROJECT, path), join(target, path), { recursive: true })
+    await cp(join(PROJECT_ROOT, path), join(target, path), { recursive: true })
   }
 }
 
 async function copyPackage(name: string, target: string): Promise<void> {
-  const source = join(PROJECT, 'node_modules', name)
-  for await (const file of glob(UNBUNDLED_FILES, { cwd: source })) await cp(join(source, file), join(target, file))
+  const source = join(PROJECT_ROOT, 'node_modules', name)
+  for await (const file of glob(UNBUNDLED_PACKAGE_FILES, { cwd: source }))
+    await cp(join(source, file), join(target, file))
 }
 
 if (import.meta.main) {
   const [directory] = process.argv.slice(2)
   if (directory === undefined) throw new Error(`usage: node packaging/${basename(import.meta.filename)} FOLDER`)
-  await writeApplication(directory)
+  await writeApplicationDirectory(directory)
 }

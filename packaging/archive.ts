@@ -6,11 +6,11 @@ import { Transform, type TransformCallback } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { promisify } from 'node:util'
 import { createGzip } from 'node:zlib'
-import { PROJECT } from './bundle.ts'
+import { PROJECT_ROOT } from './bundle.ts'
 
 const GZIP_HEADER_BYTES = 10
 
-export interface ArchiveOptions {
+export interface TarballOptions {
   readonly parent: string
   /** The subdirectory of `parent` to pack, which becomes the archive's top-level directory. */
   readonly name: string
@@ -26,7 +26,10 @@ export interface ArchiveOptions {
  * Node.js. Requires GNU tar.
  * @throws Error with tar's error output
  */
-export async function writeArchive(file: string, { parent, name, time, level = 6 }: ArchiveOptions): Promise<void> {
+export async function writeReproducibleTarball(
+  file: string,
+  { parent, name, time, level = 6 }: TarballOptions,
+): Promise<void> {
   const tar = spawn('tar', [
     ...['--create', '--sort=name', '--format=ustar', '--owner=0', '--group=0', '--numeric-owner'],
     ...['--mode=u=rwX,go=rX', `--mtime=@${time}`, '--directory', parent, name],
@@ -62,7 +65,7 @@ export async function findBuildTime(env: Readonly<Record<string, string | undefi
   if (given !== undefined && !/^\d{1,11}$/.test(given)) throw new Error('SOURCE_DATE_EPOCH is not a number of seconds')
   if (given !== undefined) return Number(given)
   try {
-    const { stdout } = await promisify(execFile)('git', ['log', '-1', '--format=%ct'], { cwd: PROJECT })
+    const { stdout } = await promisify(execFile)('git', ['log', '-1', '--format=%ct'], { cwd: PROJECT_ROOT })
     return Number(stdout)
   } catch (error) {
     throw new Error('there is no commit to take the time from: set SOURCE_DATE_EPOCH', { cause: error })
@@ -70,7 +73,7 @@ export async function findBuildTime(env: Readonly<Record<string, string | undefi
 }
 
 /** SHA-256 of a file, in hexadecimal. */
-export async function sha256Of(file: string): Promise<string> {
+export async function computeFileSha256(file: string): Promise<string> {
   const hash = createHash('sha256')
   await pipeline(createReadStream(file), hash)
   return hash.digest('hex')

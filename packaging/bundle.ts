@@ -3,10 +3,10 @@ import { copyFile, writeFile } from 'node:fs/promises'
 import { basename, join, relative, resolve, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { type Plugin, rolldown } from 'rolldown'
-import { UNBUNDLED } from '../src/base/runtime/unbundled.ts'
-import { findCommit } from './commit.ts'
+import { UNBUNDLED_PACKAGES } from '../src/base/runtime/unbundled.ts'
+import { findBuildCommit } from './commit.ts'
 
-export const PROJECT = fileURLToPath(new URL('..', import.meta.url))
+export const PROJECT_ROOT = fileURLToPath(new URL('..', import.meta.url))
 
 /** Contains the commit that `terramirror --version` prints after the version. */
 const COMMIT_FILE = 'commit.txt'
@@ -31,7 +31,7 @@ const REQUIRE_HTTP: Plugin = {
   load: (id) => (id === '\0http' ? "module.exports = require('node:http')" : undefined),
 }
 
-export interface Bundle {
+export interface BundleContents {
   /** The sorted directories of the bundled packages, relative to the project root, such as `node_modules/zod`. */
   readonly packages: readonly string[]
 }
@@ -42,17 +42,17 @@ export interface Bundle {
  * docs/internals/adr/0007-one-bundle.md.
  * @throws Error from rolldown, with the source location
  */
-export async function writeBundle(
+export async function writeProgramBundle(
   directory: string,
   { also = [] }: { also?: readonly string[] } = {},
-): Promise<Bundle> {
+): Promise<BundleContents> {
   await using build = await rolldown({
-    cwd: PROJECT,
+    cwd: PROJECT_ROOT,
     input: Object.fromEntries(
       ['src/terramirror.ts', ...PROGRAMS, ...findWorkerFiles(), ...also].map((file) => [basename(file, '.ts'), file]),
     ),
     platform: 'node',
-    external: [...UNBUNDLED],
+    external: [...UNBUNDLED_PACKAGES],
     plugins: [REQUIRE_HTTP],
   })
   const { output } = await build.write({
@@ -64,13 +64,14 @@ export async function writeBundle(
     sourcemap: true,
     sourcemapExcludeSources: true,
     // Makes the paths independent of where the bundle is written.
-    sourcemapPathTransform: (source, mapFile) => `../${relative(PROJECT, resolve(mapFile, '..', source))}`,
+    sourcemapPathTransform: (source, mapFile) => `../${relative(PROJECT_ROOT, resolve(mapFile, '..', source))}`,
     // V8 needs twice the memory for a source text that has even one wide character.
     charset: 'ascii',
     comments: { legal: true, annotation: false, jsdoc: false },
   })
-  for (const [name, source] of Object.entries(SCRIPTS)) await copyFile(join(PROJECT, source), join(directory, name))
-  const commit = await findCommit(PROJECT)
+  for (const [name, source] of Object.entries(SCRIPTS))
+    await copyFile(join(PROJECT_ROOT, source), join(directory, name))
+  const commit = await findBuildCommit(PROJECT_ROOT)
   if (commit !== undefined) await writeFile(join(resolve(directory), COMMIT_FILE), commit)
   const modules = output.flatMap((file) => (file.type === 'chunk' ? Object.keys(file.modules) : []))
   return { packages: [...new Set(modules.flatMap(findPackageDirectory))].sort() }
@@ -78,8 +79,8 @@ export async function writeBundle(
 
 /** Finds the entry points of worker threads, which no file imports. */
 function findWorkerFiles(): string[] {
-  const files = globSync('src/**/*-worker.ts', { cwd: PROJECT }).sort()
-  return files.filter((file) => readFileSync(join(PROJECT, file), 'utf8').includes('parentPort'))
+  const files = globSync('src/**/*-worker.ts', { cwd: PROJECT_ROOT }).sort()
+  return files.filter((file) => readFileSync(join(PROJECT_ROOT, file), 'utf8').includes('parentPort'))
 }
 
 function findPackageDirectory(moduleId: string): string[] {

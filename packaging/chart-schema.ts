@@ -1,4 +1,4 @@
-import { createConfigSchema, type JsonSchema } from './config-schema.ts'
+import { createConfigJsonSchema, type JsonSchema } from './config-schema.ts'
 
 const COUNT = { type: 'integer', minimum: 0 }
 const COUNT_OR_PERCENT = { type: ['integer', 'string'], minimum: 0, pattern: '^[0-9]+%$' }
@@ -46,7 +46,7 @@ const SPECIAL_VALUES: Readonly<Record<string, JsonSchema>> = {
  */
 export function createChartSchema(defaults: object): JsonSchema {
   const schema = describeValue(defaults, '')
-  const config = createConfigSchema()
+  const config = createConfigJsonSchema()
   // The chart supplies what these two sections require.
   for (const name of ['listen', 'shared']) dropRequired(config.properties?.[name])
   return { ...schema, properties: { ...schema.properties, config } }

@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
  * Without a clone, as in an image build, it comes from the environment variable `REVISION`. Undefined if neither is
  * available.
  */
-export async function findCommit(directory: string): Promise<string | undefined> {
+export async function findBuildCommit(directory: string): Promise<string | undefined> {
   const describe = ['describe', '--always', '--abbrev=12', '--exclude=*', '--dirty']
   try {
     // `--git-dir` stops git from using an enclosing repository.

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { withHostMaps } from '../src/config/load.ts'
-import { createSections } from '../src/config/schema.ts'
+import { convertHostListsToMaps } from '../src/config/load.ts'
+import { createConfigSectionsSchema } from '../src/config/schema.ts'
 
 /**
  * The JSON Schema of the configuration file. It describes the file before placeholders are replaced, and must accept
@@ -20,7 +20,7 @@ type Form = JsonSchema & { type: string }
 type Schema = z.core.$ZodType
 
 /** The dialect that Helm 3 and most editors understand. */
-export const DRAFT = 'http://json-schema.org/draft-07/schema#'
+export const JSON_SCHEMA_DRAFT = 'http://json-schema.org/draft-07/schema#'
 
 const NUMBER = '[0-9]+(\\.[0-9]+)? ?'
 const ZERO: Form = { type: 'number', minimum: 0, maximum: 0 }
@@ -44,10 +44,10 @@ const SAMPLES: readonly (readonly [unknown, Form])[] = [
 ]
 
 /** The schema of a whole configuration file, without `$schema`. */
-export function createConfigSchema(): JsonSchema {
-  const settings = Object.entries(createSections('/').shape).map(([name, schema]) => {
+export function createConfigJsonSchema(): JsonSchema {
+  const settings = Object.entries(createConfigSectionsSchema('/').shape).map(([name, schema]) => {
     const forms = listForms(schema)
-    const takesHostList = !Array.isArray(Object(withHostMaps({ [name]: ['host'] }))[name])
+    const takesHostList = !Array.isArray(Object(convertHostListsToMaps({ [name]: ['host'] }))[name])
     const hostList = { type: 'array', items: combine([{ type: 'string' }, ...forms.filter(isObject)]) }
     return [name, describe(schema, takesHostList ? [...forms, hostList] : forms)]
   })

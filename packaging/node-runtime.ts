@@ -3,14 +3,14 @@ import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { PROJECT } from './bundle.ts'
-import { findLocked } from './lock-file.ts'
+import { PROJECT_ROOT } from './bundle.ts'
+import { getLockedNpmPackage } from './lock-file.ts'
 
 /** The CPU architecture, as Node.js names it. */
-export type Architecture = 'x64' | 'arm64'
+export type CpuArchitecture = 'x64' | 'arm64'
 
 /** The directory of the npm package that contains Node.js, relative to the project root. */
-export function nodePackage(architecture: Architecture): string {
+export function getNodePackagePath(architecture: CpuArchitecture): string {
   return `node_modules/node-linux-${architecture}`
 }
 
@@ -19,22 +19,22 @@ export function nodePackage(architecture: Architecture): string {
  * is not installed because this machine has a different architecture, npm downloads it.
  * @throws Error from npm, or if the installed version differs from the lock file
  */
-export async function writeNodeRuntime(architecture: Architecture, directory: string): Promise<void> {
-  const installed = join(PROJECT, nodePackage(architecture))
+export async function writeNodeRuntime(architecture: CpuArchitecture, directory: string): Promise<void> {
+  const installed = join(PROJECT_ROOT, getNodePackagePath(architecture))
   if (process.arch === architecture && (await readPackageVersion(installed)) !== undefined) {
     return copyRuntime(installed, architecture, directory)
   }
   const tempDirectory = await mkdtemp(join(tmpdir(), 'terramirror-node-'))
   try {
     await install(architecture, tempDirectory)
-    await copyRuntime(join(tempDirectory, nodePackage(architecture)), architecture, directory)
+    await copyRuntime(join(tempDirectory, getNodePackagePath(architecture)), architecture, directory)
   } finally {
     await rm(tempDirectory, { recursive: true, force: true })
   }
 }
 
-async function copyRuntime(source: string, architecture: Architecture, directory: string): Promise<void> {
-  const { version } = findLocked(nodePackage(architecture))
+async function copyRuntime(source: string, architecture: CpuArchitecture, directory: string): Promise<void> {
+  const { version } = getLockedNpmPackage(getNodePackagePath(architecture))
   const found = await readPackageVersion(source)
   if (found !== version) throw new Error(`${source} has version ${found}, the lock file wants ${version}: run npm ci`)
   await mkdir(join(directory, 'bin'), { recursive: true })
@@ -47,9 +47,9 @@ async function readPackageVersion(directory: string): Promise<string | undefined
 }
 
 /** Installs only this package, verified against the integrity hash in our lock file. */
-async function install(architecture: Architecture, tempDirectory: string): Promise<void> {
-  const directory = nodePackage(architecture)
-  const locked = findLocked(directory)
+async function install(architecture: CpuArchitecture, tempDirectory: string): Promise<void> {
+  const directory = getNodePackagePath(architecture)
+  const locked = getLockedNpmPackage(directory)
   // npm installs a package for another architecture only as an optional dependency.
   const optionalDependencies = { [`node-linux-${architecture}`]: locked.version }
   const manifest = { name: 'node-runtime', version: '0.0.0', optionalDependencies }

@@ -9,14 +9,14 @@ import manifest from '../package.json' with { type: 'json' }
 import type { SigningKey } from '../src/terraform/protocol/release-claim.ts'
 import { parseSha256Sums } from '../src/terraform/verify/sha256sums.ts'
 import { verifySignature } from '../src/terraform/verify/signature.ts'
-import { sha256Of } from './archive.ts'
-import { findLocked } from './lock-file.ts'
-import { type Architecture, nodePackage } from './node-runtime.ts'
-import { ARCHITECTURES } from './package.ts'
-import { RELEASE_DIRECTORY } from './release.ts'
+import { computeFileSha256 } from './archive.ts'
+import { getLockedNpmPackage } from './lock-file.ts'
+import { type CpuArchitecture, getNodePackagePath } from './node-runtime.ts'
+import { PACKAGE_ARCHITECTURES } from './package.ts'
+import { RELEASE_OUTPUT_DIRECTORY } from './release.ts'
 
 /** Where the Node.js project publishes. The URLs end with a slash. */
-export interface NodeSource {
+export interface NodeReleaseSource {
   readonly releasesUrl: string
   /** Has `FINGERPRINT.asc` for each releaser. The keys are downloaded so that renewals and revocations count. */
   readonly keysUrl: string
@@ -24,7 +24,7 @@ export interface NodeSource {
   readonly fingerprints: readonly string[]
 }
 
-const OFFICIAL: NodeSource = {
+const OFFICIAL: NodeReleaseSource = {
   releasesUrl: 'https://nodejs.org/dist/',
   keysUrl: 'https://github.com/nodejs/release-keys/raw/HEAD/keys/',
   // The active releasers in the README of that repository.
@@ -47,8 +47,12 @@ const DOWNLOAD_TIMEOUT_MS = 300_000
  * checksums cover only archives, so this downloads the official archive and compares the two binaries.
  * @throws Error if they differ, or if anything cannot be downloaded or verified
  */
-export async function verifyPackagedNode(file: string, architecture: Architecture, source: NodeSource): Promise<void> {
-  const { version } = findLocked(nodePackage(architecture))
+export async function verifyPackagedNode(
+  file: string,
+  architecture: CpuArchitecture,
+  source: NodeReleaseSource,
+): Promise<void> {
+  const { version } = getLockedNpmPackage(getNodePackagePath(architecture))
   const release = `${source.releasesUrl}v${version}/`
   const name = `node-v${version}-linux-${architecture}.tar.gz`
   const checksums = parseSha256Sums(await downloadSigned(`${release}SHASUMS256.txt`, source))
@@ -56,13 +60,13 @@ export async function verifyPackagedNode(file: string, architecture: Architectur
   await using directory = await mkdtempDisposable(join(tmpdir(), 'terramirror-node-'))
   const official = join(directory.path, name)
   await writeFile(official, (await download(release + name)).body ?? '')
-  if ((await sha256Of(official)) !== checksums.find(name))
+  if ((await computeFileSha256(official)) !== checksums.find(name))
     throw new Error(`${release}${name} does not match the signed checksums`)
   if ((await hashMember(file, '*/node/bin/node')) !== (await hashMember(official, '*/bin/node')))
     throw new Error(`the Node.js in ${file} differs from ${release}${name}; do not publish this package`)
 }
 
-async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeSource): Promise<Uint8Array> {
+async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeReleaseSource): Promise<Uint8Array> {
   const data = await (await download(url)).bytes()
   const signature = await (await download(`${url}.sig`)).bytes()
   const keys: SigningKey[] = []
@@ -94,9 +98,9 @@ async function hashMember(archive: string, pattern: string): Promise<string> {
 
 /** `npm run release:verify`: checks the packages that `release:build` wrote. */
 async function main(): Promise<void> {
-  for (const architecture of ARCHITECTURES) {
+  for (const architecture of PACKAGE_ARCHITECTURES) {
     const name = `terramirror-${manifest.version}-linux-${architecture}.tar.gz`
-    await verifyPackagedNode(join(RELEASE_DIRECTORY, name), architecture, OFFICIAL)
+    await verifyPackagedNode(join(RELEASE_OUTPUT_DIRECTORY, name), architecture, OFFICIAL)
     process.stdout.write(`${name} contains the official Node.js\n`)
   }
 }

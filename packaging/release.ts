@@ -4,17 +4,20 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { findBuildTime } from './archive.ts'
-import { PROJECT } from './bundle.ts'
-import { ARCHITECTURES, sumUp, writePackage } from './package.ts'
+import { PROJECT_ROOT } from './bundle.ts'
+import { computeDirectoryChecksums, PACKAGE_ARCHITECTURES, writeOfflinePackage } from './package.ts'
 
 const USAGE = 'usage: npm run release:build -- TAG [--no-image]'
-export const RELEASE_DIRECTORY = join(PROJECT, 'build/release')
+export const RELEASE_OUTPUT_DIRECTORY = join(PROJECT_ROOT, 'build/release')
 
 /**
  * The release notes: the section of the changelog for this version.
  * @throws Error if the tag does not name the version, or the changelog has no such section
  */
-export function checkRelease(tag: string, { version, changelog }: { version: string; changelog: string }): string {
+export function extractReleaseNotes(
+  tag: string,
+  { version, changelog }: { version: string; changelog: string },
+): string {
   if (tag !== `v${version}`) throw new Error(`the tag is ${tag}, but package.json has the version ${version}`)
   const section = changelog.split(/^## /m).find((text) => text.split(/\s/, 1)[0] === version)
   if (section === undefined) throw new Error(`CHANGELOG.md has no heading "## ${version}" for the release notes`)
@@ -23,34 +26,37 @@ export function checkRelease(tag: string, { version, changelog }: { version: str
 
 /** Writes all files of a release and their `SHA256SUMS` into `build/release`, and its notes beside that directory. */
 async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): Promise<void> {
-  const { version } = JSON.parse(await readFile(join(PROJECT, 'package.json'), 'utf8')) as { version: string }
-  const notes = checkRelease(tag, { version, changelog: await readFile(join(PROJECT, 'CHANGELOG.md'), 'utf8') })
+  const { version } = JSON.parse(await readFile(join(PROJECT_ROOT, 'package.json'), 'utf8')) as { version: string }
+  const notes = extractReleaseNotes(tag, {
+    version,
+    changelog: await readFile(join(PROJECT_ROOT, 'CHANGELOG.md'), 'utf8'),
+  })
   if (run('git', ['status', '--porcelain']) !== '') throw new Error('some changes are not committed; see "git status"')
-  await rm(RELEASE_DIRECTORY, { recursive: true, force: true })
-  await mkdir(RELEASE_DIRECTORY, { recursive: true })
-  await writeFile(`${RELEASE_DIRECTORY}-notes.md`, notes)
+  await rm(RELEASE_OUTPUT_DIRECTORY, { recursive: true, force: true })
+  await mkdir(RELEASE_OUTPUT_DIRECTORY, { recursive: true })
+  await writeFile(`${RELEASE_OUTPUT_DIRECTORY}-notes.md`, notes)
 
   const time = await findBuildTime(process.env)
-  for (const architecture of ARCHITECTURES) {
-    const file = await writePackage({ architecture, directory: RELEASE_DIRECTORY, time })
+  for (const architecture of PACKAGE_ARCHITECTURES) {
+    const file = await writeOfflinePackage({ architecture, directory: RELEASE_OUTPUT_DIRECTORY, time })
     const sbom = run('tar', ['-xOzf', file, `terramirror-${version}-linux-${architecture}/sbom.cdx.json`])
     await writeFile(file.replace(/\.tar\.gz$/, '.cdx.json'), `${sbom}\n`)
   }
-  run('npm', ['pack', '--silent', '--pack-destination', RELEASE_DIRECTORY])
+  run('npm', ['pack', '--silent', '--pack-destination', RELEASE_OUTPUT_DIRECTORY])
   writeChart(version)
   if (hasImage) writeImage(version)
-  const sums = await sumUp(RELEASE_DIRECTORY)
-  await writeFile(join(RELEASE_DIRECTORY, 'SHA256SUMS'), sums)
+  const sums = await computeDirectoryChecksums(RELEASE_OUTPUT_DIRECTORY)
+  await writeFile(join(RELEASE_OUTPUT_DIRECTORY, 'SHA256SUMS'), sums)
   process.stdout.write(sums)
 }
 
 /** Renames the packaged chart, because Helm gives it the same name as the npm tarball. */
 function writeChart(version: string): void {
-  const destination = join(RELEASE_DIRECTORY, 'chart')
+  const destination = join(RELEASE_OUTPUT_DIRECTORY, 'chart')
   run('helm', ['package', 'deploy/helm/terramirror', '--destination', destination])
   renameSync(
     join(destination, `terramirror-${version}.tgz`),
-    join(RELEASE_DIRECTORY, `terramirror-${version}-chart.tgz`),
+    join(RELEASE_OUTPUT_DIRECTORY, `terramirror-${version}-chart.tgz`),
   )
   rmdirSync(destination)
 }
@@ -62,14 +68,18 @@ function writeImage(version: string): void {
     ...[`--build-arg=VERSION=${version}`, `--build-arg=REVISION=${run('git', ['rev-parse', 'HEAD'])}`],
     ...[
       `--tag=terramirror:${version}`,
-      `--output=type=oci,dest=${join(RELEASE_DIRECTORY, `terramirror-${version}-image.tar`)}`,
+      `--output=type=oci,dest=${join(RELEASE_OUTPUT_DIRECTORY, `terramirror-${version}-image.tar`)}`,
       '.',
     ],
   ])
 }
 
 function run(program: string, args: readonly string[]): string {
-  return execFileSync(program, args, { cwd: PROJECT, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim()
+  return execFileSync(program, args, {
+    cwd: PROJECT_ROOT,
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'inherit'],
+  }).trim()
 }
 
 async function main(): Promise<void> {

@@ -1,4 +1,4 @@
-import { findLocked, type LockedPackage, nameOf, readLockFile } from './lock-file.ts'
+import { getLockedNpmPackage, getNpmPackageName, type LockedNpmPackage, readNpmLockFile } from './lock-file.ts'
 
 /** The application that an SBOM describes. */
 export interface SbomSubject {
@@ -32,7 +32,7 @@ export function createSbom(subject: SbomSubject, packages: readonly string[]): s
       { ref: own, dependsOn: resolveAll('', { ...subject.dependencies, ...subject.devDependencies }, packages) },
       ...packages.map((directory) => ({
         ref: formatBomRef(directory),
-        dependsOn: resolveAll(directory, findLocked(directory).dependencies ?? {}, packages),
+        dependsOn: resolveAll(directory, getLockedNpmPackage(directory).dependencies ?? {}, packages),
       })),
     ],
   }
@@ -40,8 +40,8 @@ export function createSbom(subject: SbomSubject, packages: readonly string[]): s
 }
 
 function describe(directory: string) {
-  const locked = findLocked(directory)
-  const name = nameOf(directory)
+  const locked = getLockedNpmPackage(directory)
+  const name = getNpmPackageName(directory)
   const isNode = name.startsWith('node-linux-')
   return {
     'bom-ref': formatBomRef(directory),
@@ -60,13 +60,13 @@ function formatLicenses({ license }: { readonly license?: string }) {
   return [/^[\w.+-]+$/.test(license) ? { license: { id: license } } : { expression: license }]
 }
 
-function getSha512({ integrity }: LockedPackage): string {
+function getSha512({ integrity }: LockedNpmPackage): string {
   const [, base64 = ''] = /^sha512-(\S+)/.exec(integrity) ?? []
   return Buffer.from(base64, 'base64').toString('hex')
 }
 
 function formatBomRef(directory: string): string {
-  return `${nameOf(directory)}@${findLocked(directory).version}`
+  return `${getNpmPackageName(directory)}@${getLockedNpmPackage(directory).version}`
 }
 
 /** Resolves dependencies as Node.js does, nearest `node_modules` first, and keeps those that are in `packages`. */
@@ -75,7 +75,7 @@ function resolveAll(
   dependencies: Readonly<Record<string, string>>,
   packages: readonly string[],
 ): string[] {
-  const locked = readLockFile()
+  const locked = readNpmLockFile()
   return Object.keys(dependencies).flatMap((name) => {
     for (let ancestor = from; ; ancestor = ancestor.slice(0, Math.max(0, ancestor.lastIndexOf('/node_modules/')))) {
       const directory = ancestor === '' ? `node_modules/${name}` : `${ancestor}/node_modules/${name}`

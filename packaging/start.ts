@@ -1,11 +1,14 @@
 import { join } from 'node:path'
-import { FLAGS, VARIABLES } from '../src/base/runtime/packed-node.ts'
+import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../src/base/runtime/packed-node.ts'
 
 /** `npm start`: runs the built mirror with its memory settings. They only take effect in a new process. */
 const program = join(import.meta.dirname, '..', 'dist', 'terramirror.js')
 const args = [program, 'serve', ...process.argv.slice(2)]
 if (process.platform !== 'win32') {
-  process.execve?.(process.execPath, [process.execPath, ...FLAGS, ...args], { ...VARIABLES, ...process.env })
+  process.execve?.(process.execPath, [process.execPath, ...SERVER_NODE_FLAGS, ...args], {
+    ...SERVER_NODE_ENVIRONMENT,
+    ...process.env,
+  })
 }
 // Windows cannot replace a running process.
 process.argv = [process.execPath, ...args]

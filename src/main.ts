@@ -3,15 +3,15 @@ import { existsSync, readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
 import { MirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
-import { pinProgramFiles } from './base/runtime/program-files.ts'
-import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
+import { keepCodeFilesOpen } from './base/runtime/program-files.ts'
+import { PROJECT_ROOT_URL } from './base/runtime/project-folder.ts'
 import { CommandError } from './command-line/command-error.ts'
-import { type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
-import { reportFailure } from './command-line/report-failure.ts'
-import { describeConfig } from './config/describe.ts'
+import { type ConfigFileOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { printCommandFailure } from './command-line/report-failure.ts'
+import { redactConfig } from './config/describe.ts'
 import type { Config } from './config/schema.ts'
-import { hasEndMarker, watchFile } from './config/watch.ts'
-import { createProgram } from './program.ts'
+import { hasYamlEndMarker, watchConfigFile } from './config/watch.ts'
+import { createCliProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
 /** npm and sudo forward a signal that the whole process group got, so a repetition within this time does not count. */
@@ -19,12 +19,12 @@ const DUPLICATE_SIGNAL_MS = 500
 /** Running downloads get this long when the process is told to stop. */
 const STOP_GRACE_MS = 30_000
 
-const { version } = JSON.parse(readFileSync(new URL('package.json', PROJECT_FOLDER), 'utf8')) as { version: string }
+const { version } = JSON.parse(readFileSync(new URL('package.json', PROJECT_ROOT_URL), 'utf8')) as { version: string }
 /** The build writes this file. */
 const COMMIT = new URL('commit.txt', import.meta.url)
 
 const args = process.argv.slice(2)
-const program = await createProgram({
+const program = await createCliProgram({
   version: existsSync(COMMIT) ? `${version} (commit ${readFileSync(COMMIT, 'utf8')})` : version,
   // The arguments of `exec` are another program's, and name none of our commands.
   args: args[0] === 'exec' ? args.slice(0, 1) : args,
@@ -32,16 +32,16 @@ const program = await createProgram({
 })
 
 /** Serves until SIGTERM or SIGINT, then shuts down gracefully. A second signal exits immediately. */
-async function serve(options: ConfigOptions): Promise<void> {
+async function serve(options: ConfigFileOptions): Promise<void> {
   const warnings: string[] = []
   const files: { path: string; text: string }[] = []
-  const config = await loadConfigFor(options, {
+  const config = await loadConfigFromOptions(options, {
     isForServer: true,
     onWarning: (text) => warnings.push(text),
     onFile: (file) => files.push(file),
   })
-  const { createLog, gatherLines } = await import('./base/log.ts')
-  const log = createLog(config.log, gatherLines(process.stderr))
+  const { createLog, createBufferedLogSink } = await import('./base/log.ts')
+  const log = createLog(config.log, createBufferedLogSink(process.stderr))
   const stopping = Promise.withResolvers<number>()
   // Must precede the start, because PID 1 in a container ignores signals for which it has no handler.
   listenForSignals(log, stopping)
@@ -49,16 +49,16 @@ async function serve(options: ConfigOptions): Promise<void> {
   void stopping.promise.then(() => stopped.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {})))
   const started = Promise.withResolvers<RunningServer>()
   reloadOnChange(started.promise, { options, config, file: files[0], stopped: stopped.signal, log })
-  log.debug({ config: describeConfig(config) }, 'configuration')
+  log.debug({ config: redactConfig(config) }, 'configuration')
   for (const warning of warnings) log.warn(warning)
   // Other commands do not load the server, and a wrong configuration is reported without it.
-  const [{ startServer }, { startNotice }, { keepServerSmall }] = await Promise.all([
+  const [{ startServer }, { formatStartNotice }, { applyLowMemoryV8Flags }] = await Promise.all([
     import('./server/startup/server.ts'),
     import('./server/startup/start-notice.ts'),
     import('./server/startup/v8-flags.ts'),
   ])
   // Importing a seed gains more from these options than the rest of the start loses.
-  if (config.seed !== undefined) keepServerSmall()
+  if (config.seed !== undefined) applyLowMemoryV8Flags()
   const server = await startServer({
     config,
     version,
@@ -77,13 +77,13 @@ async function serve(options: ConfigOptions): Promise<void> {
     return
   }
   try {
-    pinProgramFiles()
+    keepCodeFilesOpen()
   } catch (error) {
     log.warn({ err: error }, 'cannot keep the program files open; stop the mirror before you upgrade it')
   }
-  keepServerSmall()
+  applyLowMemoryV8Flags()
   started.resolve(server)
-  process.stdout.write(startNotice(config, server, files[0]?.path ?? options.config))
+  process.stdout.write(formatStartNotice(config, server, files[0]?.path ?? options.config))
   const exitCode = await stopping.promise
   await server.close(STOP_GRACE_MS)
   log.info('stopped')
@@ -107,7 +107,7 @@ function listenForSignals(log: Log, stopping: PromiseWithResolvers<number>): voi
 function reloadOnChange(
   started: Promise<RunningServer>,
   parts: {
-    options: ConfigOptions
+    options: ConfigFileOptions
     file: { path: string; text: string } | undefined
     config: Config
     stopped: AbortSignal
@@ -123,12 +123,13 @@ function reloadOnChange(
   const load = async () =>
     file === undefined
       ? config
-      : await loadConfigFor({ ...options, config: file.path }, { onWarning: (text) => log.warn(text) })
+      : await loadConfigFromOptions({ ...options, config: file.path }, { onWarning: (text) => log.warn(text) })
   const reload = async (cause: 'signal' | 'file' | 'completeFile'): Promise<void> => {
     if (!stopped.aborted) await (await started).reload(load, cause)
   }
   process.on('SIGHUP', () => void reload('signal'))
-  if (file !== undefined) void watchFile(file, (text) => reload(hasEndMarker(text) ? 'completeFile' : 'file'), stopped)
+  if (file !== undefined)
+    void watchConfigFile(file, (text) => reload(hasYamlEndMarker(text) ? 'completeFile' : 'file'), stopped)
 }
 
 /** 2 for a usage error, and 1 for a failure. */
@@ -142,7 +143,7 @@ function getExitCode(error: unknown): number {
 function report(error: unknown): void {
   process.exitCode = getExitCode(error)
   // Commander has printed its message, or the reader of the output is gone.
-  if (!(error instanceof CommanderError) && process.exitCode !== 0) reportFailure(error)
+  if (!(error instanceof CommanderError) && process.exitCode !== 0) printCommandFailure(error)
 }
 
 // Do not crash if `terramirror … | head` closes the pipe early, or if the log's reader exits before the mirror.

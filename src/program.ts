@@ -1,22 +1,22 @@
 import { fileURLToPath } from 'node:url'
 import { Command } from 'commander'
-import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
+import { PROJECT_ROOT_URL } from './base/runtime/project-folder.ts'
 import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
-import { addClientConfig } from './client/commands/client-config.ts'
-import { findDefaultUrl } from './client/login/default-mirror.ts'
-import { addConfigOptions, type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
-import { groupCommands, HELP_LAYOUT } from './command-line/help.ts'
+import { addClientConfigCommand } from './client/commands/client-config.ts'
+import { findDefaultMirrorUrl } from './client/login/default-mirror.ts'
+import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { groupCommandsInHelp, HELP_LAYOUT } from './command-line/help.ts'
 import { addLazyCommands } from './command-line/lazy-commands.ts'
 import { findNearestWord } from './config/nearest-word.ts'
-import { addDoctor } from './doctor/command.ts'
-import { addGateway } from './gateway/command.ts'
-import { addCompletion } from './operator/commands/completion.ts'
-import { addConfig } from './operator/commands/config.ts'
+import { addDoctorCommand } from './doctor/command.ts'
+import { addGatewayCommand } from './gateway/command.ts'
+import { addCompletionCommand } from './operator/commands/completion.ts'
+import { addConfigCommand } from './operator/commands/config.ts'
 import { OPERATOR_COMMANDS } from './operator/commands/operator-commands.ts'
-import { addToken } from './operator/commands/token.ts'
+import { addTokenCommand } from './operator/commands/token.ts'
 
 /** The order of the commands in `--help` and in the manual. */
-export const COMMAND_GROUPS = {
+export const HELP_COMMAND_GROUPS = {
   'For developers': ['exec', 'login', 'logout', 'lock', 'install', 'publish', 'unpublish', 'client-config', 'local'],
   'For operators: run a mirror': ['serve', 'config', 'token', 'doctor', 'healthcheck', 'gateway'],
   'For operators: inspect a mirror': ['stats', 'list', 'show', 'explain', 'usage', 'audit', 'policy', 'origins'],
@@ -48,11 +48,11 @@ interface ProgramParts {
   readonly version: string
   /** The arguments of the program. Only the commands that they name are loaded completely. */
   readonly args: readonly string[]
-  readonly serve: (options: ConfigOptions) => Promise<void>
+  readonly serve: (options: ConfigFileOptions) => Promise<void>
 }
 
 /** Joins the commands of all parts into one command line. */
-export async function createProgram({ version, args, serve }: ProgramParts): Promise<Command> {
+export async function createCliProgram({ version, args, serve }: ProgramParts): Promise<Command> {
   const program = new Command('terramirror')
     .description(
       'A caching pull-through mirror for Terraform and OpenTofu.\nWithout a command it runs the mirror, as "terramirror serve" does.',
@@ -64,23 +64,23 @@ export async function createProgram({ version, args, serve }: ProgramParts): Pro
     .addHelpText('after', describeManual)
   addServerCommands(program, serve)
   await addLazyCommands(program, CLIENT_COMMANDS, args)
-  addClientConfig(program)
-  addConfig(program)
-  addDoctor(program)
-  addGateway(program)
-  addToken(program)
+  addClientConfigCommand(program)
+  addConfigCommand(program)
+  addDoctorCommand(program)
+  addGatewayCommand(program)
+  addTokenCommand(program)
   await addLazyCommands(program, OPERATOR_COMMANDS, args)
-  await addCompletion(program, args)
-  groupCommands(program, COMMAND_GROUPS)
+  await addCompletionCommand(program, args)
+  groupCommandsInHelp(program, HELP_COMMAND_GROUPS)
   return program
 }
 
 function describeManual(): string {
-  const mirror = URL.parse(process.env.TERRAMIRROR_URL || findDefaultUrl() || '')
+  const mirror = URL.parse(process.env.TERRAMIRROR_URL || findDefaultMirrorUrl() || '')
   const served = mirror?.host
     ? `${mirror.origin}${mirror.pathname.replace(/\/?$/, '/docs/')}`
     : '/docs/ on your mirror, such as https://localhost:8443/docs/'
-  return `\nManual:\n  ${served}\n  ${fileURLToPath(new URL('docs', PROJECT_FOLDER))}`
+  return `\nManual:\n  ${served}\n  ${fileURLToPath(new URL('docs', PROJECT_ROOT_URL))}`
 }
 
 function addServerCommands(program: Command, serve: ProgramParts['serve']): void {
@@ -91,7 +91,7 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
     .usage('[options]')
     .addHelpText('after', SERVE_HELP)
     .showHelpAfterError(`(${HOW_TO_SET})`)
-    .action(async ([unknown]: string[], options: ConfigOptions) => {
+    .action(async ([unknown]: string[], options: ConfigFileOptions) => {
       if (unknown !== undefined) program.error(`error: ${explainUnknown(program, unknown)}`, { exitCode: 2 })
       if (program.args[0] !== 'serve') process.stdout.write(NO_COMMAND)
       await serve(options)
@@ -99,9 +99,9 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
 
   addConfigOptions(program.command('healthcheck'))
     .description('exit with 0 if the mirror on this machine is healthy, else 1')
-    .action(async (options: ConfigOptions) => {
+    .action(async (options: ConfigFileOptions) => {
       const { findHealthProblem } = await import('./server/startup/health-check.ts')
-      const problem = await findHealthProblem(await loadConfigFor(options))
+      const problem = await findHealthProblem(await loadConfigFromOptions(options))
       if (problem === undefined) return
       process.stderr.write(`terramirror: ${problem}\n`)
       process.exitCode = 1

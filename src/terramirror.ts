@@ -42,7 +42,7 @@ async function start(): Promise<void> {
   if (process.execPath.endsWith('/glibc/ld.so')) process.execPath = join(process.execPath, '../../bin/node')
   if (IS_WRAPPER) listInheritedDescriptors()
   else process.env.UV_THREADPOOL_SIZE ??= THREADS
-  if (process.connected) (await import('./base/runtime/packed-node.ts')).followLauncher()
+  if (process.connected) (await import('./base/runtime/packed-node.ts')).receiveLauncherSignals()
   if (process.env.NODE_COMPILE_CACHE === undefined) {
     const directory = findCacheDirectory()
     if (directory !== undefined) nodeModule.enableCompileCache(directory)
@@ -53,8 +53,8 @@ async function start(): Promise<void> {
 /** @returns false if there is no other Node.js */
 async function restart(): Promise<boolean> {
   listInheritedDescriptors()
-  const { restartWithPackedNode, VARIABLES } = await import('./base/runtime/packed-node.ts')
-  return restartWithPackedNode(IS_WRAPPER ? {} : VARIABLES)
+  const { restartWithBundledNode, SERVER_NODE_ENVIRONMENT } = await import('./base/runtime/packed-node.ts')
+  return restartWithBundledNode(IS_WRAPPER ? {} : SERVER_NODE_ENVIRONMENT)
 }
 
 if (Number.parseInt(process.versions.node, 10) >= MIN_NODE_VERSION) await start()

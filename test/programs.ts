@@ -7,7 +7,7 @@ export const BUILT_PROGRAMS = 'TERRAMIRROR_BUILT_PROGRAMS'
 const built = process.env[BUILT_PROGRAMS]
 
 /** The program's entry point: the bundle under Vitest, otherwise the source. */
-export const MAIN =
+export const PROGRAM_ENTRY_POINT =
   built === undefined ? fileURLToPath(new URL('../src/terramirror.ts', import.meta.url)) : join(built, 'terramirror.js')
 
 /** The entry point of the mirror that the chaos test controls. */
@@ -17,7 +17,7 @@ export const CHAOS_MIRROR =
     : join(built, 'mirror-process.js')
 
 /** The command line that starts the program. */
-export const PROGRAM: readonly [string, ...string[]] = [process.execPath, MAIN]
+export const PROGRAM: readonly [string, ...string[]] = [process.execPath, PROGRAM_ENTRY_POINT]
 
 /** Git does not parse the system's CA certificates for each connection, and Go programs collect garbage less often. */
 export const FASTER_CLIENTS = { GIT_SSL_CAPATH: '/nonexistent', GOGC: '400' }
@@ -42,9 +42,9 @@ export const BASE_ENV: Readonly<Record<string, string>> = Object.fromEntries(
 )
 
 /** {@link PROGRAM} as a part of a shell script. */
-export const QUOTED_PROGRAM = PROGRAM.map(quote).join(' ')
+export const QUOTED_PROGRAM = PROGRAM.map(shellQuote).join(' ')
 
 /** Quotes one argument for a shell. */
-export function quote(word: string): string {
+export function shellQuote(word: string): string {
   return `'${word.replaceAll("'", "'\\''")}'`
 }

@@ -4,8 +4,8 @@ import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import { type ErrorCode, type ErrorFields, MirrorError } from '../src/base/errors.ts'
 import { loadConfig } from '../src/config/load.ts'
-import { errorResponse } from '../src/server/http/responses/error-response.ts'
-import { startNotice } from '../src/server/startup/start-notice.ts'
+import { toErrorResponse } from '../src/server/http/responses/error-response.ts'
+import { formatStartNotice } from '../src/server/startup/start-notice.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const readme = readFileSync(join(ROOT, 'README.md'), 'utf8')
@@ -44,11 +44,11 @@ describe('docs/troubleshooting.md', () => {
 
   it.each(codes.filter((code) => !STARTUP_ERRORS.includes(code)))('lists %s with its real HTTP status', (code) => {
     const error = new MirrorError(code as ErrorCode, '', {} as ErrorFields[ErrorCode])
-    expect(statuses.get(code)).toMatch(new RegExp(`^${errorResponse(error, '').status}\\b`))
+    expect(statuses.get(code)).toMatch(new RegExp(`^${toErrorResponse(error, '').status}\\b`))
   })
 
   it('lists the status of an unexpected error', () => {
-    const { status, body } = errorResponse(new Error('a bug'), '')
+    const { status, body } = toErrorResponse(new Error('a bug'), '')
     expect(statuses.get(JSON.parse(body).code)).toBe(String(status))
   })
 
@@ -62,7 +62,7 @@ describe('the client configuration', () => {
     const config = await loadConfig({ set: [], cwd: join(ROOT, 'docs'), env: {} })
     const directory = '/path/to/terramirror/data/trust'
     const files = { caBundleFile: `${directory}/ca-bundle.pem`, caFile: `${directory}/ca.pem`, adminUrl: undefined }
-    const notice = startNotice(config, { url: 'https://localhost:8443/', ...files })
+    const notice = formatStartNotice(config, { url: 'https://localhost:8443/', ...files })
     const pasted = notice.slice(notice.indexOf('cat >'), notice.indexOf('terraform init') + 'terraform init'.length)
     expect(pasted).toContain('network_mirror')
     expect(readme).toContain(pasted.replaceAll("'/path", '/path').replaceAll("pem'", 'pem'))

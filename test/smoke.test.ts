@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { spawnMirror } from './fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST } from './fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, REGISTRY_HOST } from './fixtures/mirror-workspace.ts'
 import { startOrigin } from './fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
 
@@ -12,7 +12,7 @@ test.runIf(terraformAvailable())('terraform init installs through the built prog
   const expectInstall = async (): Promise<void> => {
     const { code, output } = await terraform.run(['init'])
     expect(code, output).toBe(0)
-    expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+    expect(await terraform.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   }
 
   await expectInstall()

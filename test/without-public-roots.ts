@@ -15,5 +15,5 @@ if (!Object.getOwnPropertyDescriptor(git, 'makeGitEnvironment')?.value) {
     GIT_SSL_CAPATH: '/nonexistent',
   })
   Object.defineProperty(git, 'makeGitEnvironment', { value })
-  Object.defineProperty(certificates, 'listPublicRoots', { value: () => [] })
+  Object.defineProperty(certificates, 'listDefaultRootCas', { value: () => [] })
 }

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { page, pageQuery, time } from './common.ts'
+import { createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
 
 export const AUDIT_RESULTS = ['done', 'refused', 'failed'] as const
 
@@ -8,7 +8,7 @@ const dateOrTime = z.union([z.iso.date(), z.iso.datetime({ offset: true })], {
 })
 
 /** `GET /audit`. An entry must match all filters. Letter case is ignored. */
-export const AuditQuery = pageQuery.extend({
+export const AuditQuery = pageQuerySchema.extend({
   who: z.string().max(300).optional().describe('A part of the operator, identity, subject, source address or signer.'),
   action: z.string().max(64).optional().describe('The start of the action: `purge` also finds `purgeModule`.'),
   target: z.string().max(512).optional().describe('A part of the target, or of one of the `versions`.'),
@@ -19,7 +19,7 @@ export const AuditQuery = pageQuery.extend({
 export type AuditQuery = z.infer<typeof AuditQuery>
 
 /** One line of the audit log. Also accepts lines written by older releases. */
-export const AuditLine = z.object({
+export const AuditLogLine = z.object({
   at: z.iso.datetime(),
   /** Null if the request had no token with a known holder. */
   who: z.string().nullable(),
@@ -41,12 +41,12 @@ export const AuditLine = z.object({
   /** How many requests without a valid token this line counts. */
   attempts: z.int().optional(),
 })
-export type AuditLine = z.infer<typeof AuditLine>
+export type AuditLogLine = z.infer<typeof AuditLogLine>
 
 /** What the audit log covers, whatever the filters. */
 export const AuditCoverage = z.object({
   /** The time of its first entry. Null if it is empty. */
-  since: time.nullable(),
+  since: timestampSchema.nullable(),
   /** True if the log is long enough that earlier entries may have been dropped. */
   mayHaveDropped: z.boolean(),
   /** True if lines were skipped because they cannot be read. */
@@ -56,10 +56,10 @@ export const AuditCoverage = z.object({
 })
 export type AuditCoverage = z.infer<typeof AuditCoverage>
 
-export const AuditPage = page(AuditLine).extend({ coverage: AuditCoverage })
+export const AuditPage = createPageSchema(AuditLogLine).extend({ coverage: AuditCoverage })
 
 /** Returns the first `max` versions of an entry, followed by a count of the rest. */
-export function abridgeVersions({ versions = [], versionCount = 0 }: AuditLine, max?: number): string[] {
+export function truncateAuditVersions({ versions = [], versionCount = 0 }: AuditLogLine, max?: number): string[] {
   const shown = versions.slice(0, max)
   return versionCount > shown.length ? [...shown, `and ${versionCount - shown.length} more`] : shown
 }

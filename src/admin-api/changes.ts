@@ -1,9 +1,13 @@
 import { z } from 'zod'
-import { bytes, digest, Problem, page, time } from './common.ts'
-import { WarmedRef } from './jobs.ts'
+import { ApiErrorBody, byteCountSchema, createPageSchema, sha256DigestSchema, timestampSchema } from './common.ts'
+import { WarmedGitRef } from './jobs.ts'
 
 /** The response to `DELETE /packages/…` and `DELETE /modules/…`. Pinned items are kept, and listed in `pinned`. */
-export const PurgeResult = z.object({ removed: z.array(z.string()), pinned: z.array(z.string()), bytes })
+export const PurgeResult = z.object({
+  removed: z.array(z.string()),
+  pinned: z.array(z.string()),
+  bytes: byteCountSchema,
+})
 export type PurgeResult = z.infer<typeof PurgeResult>
 
 /**
@@ -26,7 +30,7 @@ export type CleanupRequest = z.infer<typeof CleanupRequest>
 /** After a dry run, `removed` and `bytes` say what would be removed, and `items` has the details. */
 export const CleanupResult = PurgeResult.extend({
   dryRun: z.boolean(),
-  items: z.array(z.object({ item: z.string(), size: bytes, unusedSince: time })).optional(),
+  items: z.array(z.object({ item: z.string(), size: byteCountSchema, unusedSince: timestampSchema })).optional(),
   warnings: z.array(z.string()),
 })
 export type CleanupResult = z.infer<typeof CleanupResult>
@@ -42,7 +46,11 @@ export const RefreshRequest = z.strictObject({
 export type RefreshRequest = z.infer<typeof RefreshRequest>
 
 /** A file whose digest changed at the origin. `offered` is null if the origin no longer publishes the file. */
-export const ChangedFile = z.object({ filename: z.string(), held: digest, offered: digest.nullable() })
+export const FileDigestChange = z.object({
+  filename: z.string(),
+  held: sha256DigestSchema,
+  offered: sha256DigestSchema.nullable(),
+})
 
 /** `changed` means that the content differs and `accept` was not set. That is a 409: see `RefreshConflict`. */
 export const RefreshResult = z.object({
@@ -51,18 +59,18 @@ export const RefreshResult = z.object({
   outcome: z.enum(['unchanged', 'grown', 'changed', 'replaced']),
   /** New versions of a list, or new platforms of a version. */
   added: z.array(z.string()),
-  changes: z.array(ChangedFile),
+  changes: z.array(FileDigestChange),
 })
 export type RefreshResult = z.infer<typeof RefreshResult>
 
 /** The 409 response to a refresh: the standard error fields, plus the rejected changes. */
-export const RefreshRefusal = RefreshResult.extend(Problem.shape)
-export type RefreshRefusal = z.infer<typeof RefreshRefusal>
+export const RefreshConflict = RefreshResult.extend(ApiErrorBody.shape)
+export type RefreshConflict = z.infer<typeof RefreshConflict>
 
 const setName = z.string().regex(/^[a-z0-9][a-z0-9._-]{0,99}$/, { error: 'expected a-z, 0-9, dot, dash or underscore' })
 
 /** `:name` of `/pins/:name`. */
-export const PinName = setName
+export const PinSetName = setName
 
 /** `PUT /pins/:name`: replaces the pin set with all items that the request names. An empty request is an error. */
 export const PinRequest = z.strictObject({
@@ -78,19 +86,19 @@ export type PinRequest = z.infer<typeof PinRequest>
 /** A named set of items that eviction and purge leave alone. */
 export const PinSet = z.object({
   name: z.string(),
-  updatedAt: time,
+  updatedAt: timestampSchema,
   /** The names as requested. A name without a platform or version covers all of them. */
   items: z.array(z.string()),
   /** The commits that its jobs found for git refs. `export` delivers these. */
-  refs: z.array(WarmedRef).optional(),
+  refs: z.array(WarmedGitRef).optional(),
   /** Why the last pinned job did not provide everything requested. Such a job only adds to the set. */
   incomplete: z.string().optional(),
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
-  bytes,
+  bytes: byteCountSchema,
 })
 export type PinSet = z.infer<typeof PinSet>
-export const PinPage = page(PinSet)
+export const PinSetPage = createPageSchema(PinSet)
 
 /** `POST /verify`: starts a job that rehashes the cache. */
 export const VerifyRequest = z.strictObject({

@@ -6,26 +6,26 @@ import { z } from 'zod'
  */
 
 /** For example, `2026-12-01T10:00:00.000Z`. */
-export const time = z.string().meta({ format: 'date-time' })
+export const timestampSchema = z.string().meta({ format: 'date-time' })
 
-export const bytes = z.int().nonnegative()
+export const byteCountSchema = z.int().nonnegative()
 
 /** SHA-256, lowercase hexadecimal. */
-export const digest = z.string().regex(/^[0-9a-f]{64}$/)
+export const sha256DigestSchema = z.string().regex(/^[0-9a-f]{64}$/)
 
 /** A page of a list. `next` is the `cursor` of the following page, or null on the last page. */
-export function page<Item extends z.ZodType>(item: Item) {
+export function createPageSchema<Item extends z.ZodType>(item: Item) {
   return z.object({ items: z.array(item), next: z.string().nullable() })
 }
 
 /** The query parameters that every list accepts. */
-export const pageQuery = z.strictObject({
+export const pageQuerySchema = z.strictObject({
   cursor: z.string().max(1_000).optional(),
   limit: z.coerce.number().int().min(1).max(500).prefault(100),
 })
 
 /** The body of every error response. */
-export const Problem = z.object({
+export const ApiErrorBody = z.object({
   /** A human-readable message: what happened, why, and what to do. */
   error: z.string(),
   /** A code of `errors.ts`, or `UNEXPECTED`. */
@@ -38,17 +38,17 @@ export const Problem = z.object({
   expired_at: z.string().optional(),
   request_id: z.string(),
 })
-export type Problem = z.infer<typeof Problem>
+export type ApiErrorBody = z.infer<typeof ApiErrorBody>
 
 /** How a cached item was authenticated. */
-export const Authentication = z.discriminatedUnion('rule', [
+export const itemAuthenticationSchema = z.discriminatedUnion('rule', [
   z.object({
     rule: z.literal('signed-checksums'),
     signer: z.object({
       keyId: z.string(),
       fingerprint: z.string(),
       userId: z.string(),
-      signedAt: time,
+      signedAt: timestampSchema,
       keyExpired: z.boolean(),
       weak: z.boolean(),
     }),
@@ -59,6 +59,6 @@ export const Authentication = z.discriminatedUnion('rule', [
 ])
 
 /** Use cases return API types in this immutable form. */
-export type Fixed<T> = T extends object ? { readonly [K in keyof T]: Fixed<T[K]> } : T
+export type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T
 
-export type ShownAuthentication = z.infer<typeof Authentication>
+export type ItemAuthentication = z.infer<typeof itemAuthenticationSchema>

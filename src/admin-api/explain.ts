@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { Authentication } from './common.ts'
+import { itemAuthenticationSchema } from './common.ts'
 
 /** `GET /explain?address=&version=`; the address is a provider's or a module's. */
 export const ExplainQuery = z.strictObject({
@@ -10,7 +10,7 @@ export const ExplainQuery = z.strictObject({
 })
 
 /** One finding on which an explanation is based. */
-export const Fact = z.object({
+export const ExplainFinding = z.object({
   /** What was checked, such as `policy`, `list`, `release` or `origin`. If `part` is set, this is only a label. */
   about: z.string(),
   /** Set if the fact is about one `platform`, `archive`, `tag` or `ref` of several. Older servers do not send it. */
@@ -23,16 +23,16 @@ export const Fact = z.object({
   code: z.string().optional(),
   upstreamUrl: z.string().optional(),
   at: z.string().optional(),
-  authentication: Authentication.optional(),
+  authentication: itemAuthenticationSchema.optional(),
 })
-export type Fact = z.infer<typeof Fact>
+export type ExplainFinding = z.infer<typeof ExplainFinding>
 
 /** Why a client sees what it sees, without querying any origin. */
-export const Explanation = z.object({
+export const ExplainResult = z.object({
   address: z.string(),
   version: z.string().nullable(),
   /** In one sentence. */
   summary: z.string(),
-  findings: z.array(Fact),
+  findings: z.array(ExplainFinding),
 })
-export type Explanation = z.infer<typeof Explanation>
+export type ExplainResult = z.infer<typeof ExplainResult>

@@ -1,4 +1,4 @@
-import type { Fixed } from './common.ts'
+import type { DeepReadonly } from './common.ts'
 import type { Job } from './jobs.ts'
 import type { WarmPlan } from './warm.ts'
 
@@ -10,25 +10,28 @@ interface Strictness {
 }
 
 /** Includes optional items. */
-export function countBad({ outcomes }: Fixed<Job>): number {
+export function countFailedItems({ outcomes }: DeepReadonly<Job>): number {
   return outcomes.notPublished + outcomes.refused + outcomes.failed
 }
 
 /** Why a job that has ended counts as failed; undefined if it succeeded. */
-export function findJobFailure(job: Fixed<Job>, strictness: Strictness = {}): string | undefined {
+export function findJobFailure(job: DeepReadonly<Job>, strictness: Strictness = {}): string | undefined {
   if (job.state !== 'done') return job.reason ?? `its state is ${job.state}`
-  return findFailure(countBad(job), job.coverage, strictness)
+  return findFailure(countFailedItems(job), job.coverage, strictness)
 }
 
 /** Like `findJobFailure`, for a dry run. */
-export function findPlanFailure({ items, coverage }: Fixed<WarmPlan>, strictness: Strictness): string | undefined {
+export function findWarmPlanFailure(
+  { items, coverage }: DeepReadonly<WarmPlan>,
+  strictness: Strictness,
+): string | undefined {
   const unavailable = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held')
   return findFailure(unavailable.length, coverage, strictness)
 }
 
 function findFailure(
   failedCount: number,
-  coverage: Fixed<Job>['coverage'],
+  coverage: DeepReadonly<Job>['coverage'],
   { strict }: Strictness,
 ): string | undefined {
   const { optionalFailures = 0, notCoveredCount = 0 } = coverage ?? {}

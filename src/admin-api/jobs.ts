@@ -1,43 +1,43 @@
 import { z } from 'zod'
-import { bytes, page, pageQuery, time } from './common.ts'
+import { byteCountSchema, createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
 
 /** The result for one item of a job. `held`: it was cached already. */
-export const JobOutcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
-export type JobOutcome = z.infer<typeof JobOutcome>
+export const JobItemOutcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
+export type JobItemOutcome = z.infer<typeof JobItemOutcome>
 
 /** The commit that a git ref had when it was warmed. */
-export const WarmedRef = z.object({
+export const WarmedGitRef = z.object({
   /** As `git::https://github.com/acme/net`. */
   repository: z.string(),
   /** The full name of a branch or tag, such as `refs/heads/main`, or the ID of the commit. */
   ref: z.string(),
   commit: z.string(),
   /** When the ref was last seen with this commit at the origin. */
-  seenAt: time.optional(),
+  seenAt: timestampSchema.optional(),
   /** True if a source called it as the default branch. */
   isDefault: z.boolean().optional(),
 })
-export type WarmedRef = z.infer<typeof WarmedRef>
+export type WarmedGitRef = z.infer<typeof WarmedGitRef>
 
 /** One item that a job processes. */
 export const JobItem = z.object({
   /** Such as `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64` or `registry.terraform.io/a/b/c 1.0.0`. */
   item: z.string(),
   /** Null while the item is pending. */
-  outcome: JobOutcome.nullable(),
+  outcome: JobItemOutcome.nullable(),
   /** Why the item failed, or why a policy hides it. */
   reason: z.string().optional(),
   code: z.string().optional(),
   /** Bytes processed so far. */
-  bytes,
-  totalBytes: bytes.optional(),
+  bytes: byteCountSchema,
+  totalBytes: byteCountSchema.optional(),
   /** Set for a git repository, once the job is done. */
-  refs: z.array(WarmedRef).optional(),
+  refs: z.array(WarmedGitRef).optional(),
 })
 export type JobItem = z.infer<typeof JobItem>
 
 /** Something that `init` needs, and that warming did not provide. */
-export const NotCovered = z.object({
+export const UncoveredDependency = z.object({
   /** A path in the request, or in a module: `registry.terraform.io/a/b/c 1.0.0 //main.tf`. */
   file: z.string(),
   line: z.int().nonnegative().exactOptional(),
@@ -47,20 +47,20 @@ export const NotCovered = z.object({
   /** The item that failed, if there is one. */
   item: z.string().exactOptional(),
 })
-export type NotCovered = z.infer<typeof NotCovered>
+export type UncoveredDependency = z.infer<typeof UncoveredDependency>
 
 /** What warming found in configurations. Each list has at most 500 entries; the counts are complete. */
-export const Coverage = z.object({
+export const WarmCoverage = z.object({
   roots: z.array(z.object({ path: z.string(), clients: z.array(z.enum(['terraform', 'tofu'])) })),
   rootCount: z.int(),
-  notCovered: z.array(NotCovered),
+  notCovered: z.array(UncoveredDependency),
   notCoveredCount: z.int(),
   /** How many failed items are needed only by optional roots and files. The command still exits with 0. */
   optionalFailures: z.int(),
   /** Like `notCovered`, for dependencies that are probably not needed. They do not fail `--strict`. */
-  warnings: z.array(NotCovered).optional(),
+  warnings: z.array(UncoveredDependency).optional(),
 })
-export type Coverage = z.infer<typeof Coverage>
+export type WarmCoverage = z.infer<typeof WarmCoverage>
 
 /** A background job, without its items. */
 export const Job = z.object({
@@ -70,26 +70,26 @@ export const Job = z.object({
   state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
   /** Why it failed as a whole. */
   reason: z.string().optional(),
-  createdAt: time,
-  startedAt: time.optional(),
-  finishedAt: time.optional(),
+  createdAt: timestampSchema,
+  startedAt: timestampSchema.optional(),
+  finishedAt: timestampSchema.optional(),
   /** `total` and `totalBytes` grow while more becomes known; `totalBytes` is null while no size is known. */
-  progress: z.object({ done: z.int(), total: z.int(), bytes, totalBytes: bytes.nullable() }),
+  progress: z.object({ done: z.int(), total: z.int(), bytes: byteCountSchema, totalBytes: byteCountSchema.nullable() }),
   /** How many items had each outcome so far. */
-  outcomes: z.record(JobOutcome, z.int()),
+  outcomes: z.record(JobItemOutcome, z.int()),
   /** Set once a warm job has processed all its items. */
-  coverage: Coverage.optional(),
+  coverage: WarmCoverage.optional(),
 })
 export type Job = z.infer<typeof Job>
 
 /** One job with a page of its items. */
-export const JobWithItems = Job.extend(page(JobItem).shape)
+export const JobWithItems = Job.extend(createPageSchema(JobItem).shape)
 
 /** `GET /jobs` */
-export const JobPage = page(Job)
+export const JobPage = createPageSchema(Job)
 
 /** `GET /jobs/:id` pages through the items. `outcome` filters them, and `failed` matches every kind of failure. */
-export const JobQuery = pageQuery.extend({ outcome: JobOutcome.optional() })
+export const JobItemsQuery = pageQuerySchema.extend({ outcome: JobItemOutcome.optional() })
 
 /**
  * A `job` event has the job without its items. An `item` event has one item. The last event is a `job` in a final

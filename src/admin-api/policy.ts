@@ -1,20 +1,20 @@
 import { z } from 'zod'
-import { page, pageQuery, time } from './common.ts'
+import { createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
 
 /** `GET /policy`. Without `policy`, only the global policy is applied. */
-export const PolicyQuery = pageQuery.extend({
+export const HiddenItemsQuery = pageQuerySchema.extend({
   policy: z.string().max(64).optional(),
   days: z.coerce.number().int().min(1).max(3_650).prefault(7),
 })
 
 /** Something that clients requested, and that a policy hides or would hide. */
-export const HiddenItem = z.object({
+export const PolicyHiddenItem = z.object({
   item: z.string(),
-  lastRequestedAt: time,
+  lastRequestedAt: timestampSchema,
   /** False if the item violates only policies with `enforce: false`. */
   enforced: z.boolean(),
   reasons: z.array(z.string()),
 })
-export type HiddenItem = z.infer<typeof HiddenItem>
+export type PolicyHiddenItem = z.infer<typeof PolicyHiddenItem>
 
-export const HiddenPage = page(HiddenItem)
+export const PolicyHiddenItemPage = createPageSchema(PolicyHiddenItem)

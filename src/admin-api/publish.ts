@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { PurgeQuery } from './changes.ts'
-import { time } from './common.ts'
-import { Fetch, UsageCoverage } from './usage.ts'
+import { timestampSchema } from './common.ts'
+import { FetchHistoryEntry, UsageCoverage } from './usage.ts'
 
 /** `POST /publish` */
 export const PublishQuery = z.strictObject({
@@ -35,12 +35,12 @@ export const UnpublishPreview = z.object({
   address: z.string(),
   version: z.string(),
   /** Null unless it was unpublished before. */
-  unpublishedAt: time.nullable(),
+  unpublishedAt: timestampSchema.nullable(),
   /** Human-readable descriptions of its files at the origin and in the responding mirror's cache. */
   copies: z.array(z.string()),
   /** The pin sets that include the version. They do not protect it. */
   pins: z.array(z.string()),
-  fetches: z.array(Fetch),
+  fetches: z.array(FetchHistoryEntry),
   /** False if `history.callers` is off. */
   recording: z.boolean(),
   coverage: UsageCoverage.optional(),
@@ -52,7 +52,7 @@ const Removal = z.object({
   /** Copies that the mirror knows of and could not delete. */
   remaining: z.array(z.object({ place: z.string(), reason: z.string() })),
 })
-export type Removal = z.infer<typeof Removal>
+export type UnpublishRemoval = z.infer<typeof Removal>
 
 /** `POST /unpublish`. `forgotten`: the version number can be published again. */
 export const UnpublishResult = Removal.extend({

@@ -1,6 +1,13 @@
 import { z } from 'zod'
 import type { ItemKind } from '../terraform/protocol/item-address.ts'
-import { Authentication, bytes, digest, page, pageQuery, time } from './common.ts'
+import {
+  byteCountSchema,
+  createPageSchema,
+  itemAuthenticationSchema,
+  pageQuerySchema,
+  sha256DigestSchema,
+  timestampSchema,
+} from './common.ts'
 
 const scope = z
   .enum(['replica', 'fleet'])
@@ -11,7 +18,7 @@ const scope = z
 export const StatisticsQuery = z.strictObject({ scope })
 
 /** `GET /packages`. `q` matches any part of the item's name. */
-export const PackageQuery = pageQuery.extend({
+export const PackageListQuery = pageQuerySchema.extend({
   scope,
   published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
   details: z.enum(['true', 'false']).optional().describe('With `published`: read those items, for their digests.'),
@@ -24,9 +31,9 @@ export const PackageQuery = pageQuery.extend({
 })
 
 const usage = {
-  firstSeenAt: time,
-  cachedAt: time,
-  lastUsedAt: time.nullable(),
+  firstSeenAt: timestampSchema,
+  cachedAt: timestampSchema,
+  lastUsedAt: timestampSchema.nullable(),
   hits: z.int(),
   /** The pin sets that include the item. */
   pins: z.array(z.string()),
@@ -41,11 +48,11 @@ export const CachedPackage = z.object({
   version: z.string(),
   platform: z.string(),
   filename: z.string(),
-  size: bytes,
-  digest,
+  size: byteCountSchema,
+  digest: sha256DigestSchema,
   /** `zh:` first, then `h1:` where it is computed. */
   hashes: z.array(z.string()),
-  authentication: Authentication,
+  authentication: itemAuthenticationSchema,
   /** The download URL, without its query string. */
   archiveUrl: z.string(),
   ...usage,
@@ -53,16 +60,18 @@ export const CachedPackage = z.object({
 export type CachedPackage = z.infer<typeof CachedPackage>
 
 /** The modules and providers that a module's files call. Null in place of this object means unreadable files. */
-export const ModuleCalls = z.object({
+export const CachedModuleDependencies = z.object({
   modules: z.array(z.object({ source: z.string(), version: z.string().nullable() })),
   /** Sources that no registry serves: git and archives. */
   otherSources: z.array(z.string()),
   providers: z.array(z.object({ source: z.string(), version: z.string().nullable() })),
 })
-export type ModuleCalls = z.infer<typeof ModuleCalls>
+export type CachedModuleDependencies = z.infer<typeof CachedModuleDependencies>
 
 /** `GET /modules`; `type` is the target system. */
-export const ModuleQuery = PackageQuery.omit({ platform: true }).extend({ name: z.string().max(128).optional() })
+export const ModuleListQuery = PackageListQuery.omit({ platform: true }).extend({
+  name: z.string().max(128).optional(),
+})
 
 /** One cached version of a module. */
 export const CachedModule = z.object({
@@ -72,13 +81,13 @@ export const CachedModule = z.object({
   name: z.string(),
   targetSystem: z.string(),
   version: z.string(),
-  size: bytes,
-  digest,
+  size: byteCountSchema,
+  digest: sha256DigestSchema,
   /** Where its files came from, without query and credentials. */
   source: z.string(),
   /** The commit, or the digest of the origin's archive. */
   revision: z.string(),
-  calls: ModuleCalls.nullable(),
+  calls: CachedModuleDependencies.nullable(),
   ...usage,
 })
 export type CachedModule = z.infer<typeof CachedModule>
@@ -89,8 +98,8 @@ const uncached = z.object({
   namespace: z.string(),
   version: z.string(),
   /** The size of its files at the origin. */
-  size: bytes,
-  publishedAt: time,
+  size: byteCountSchema,
+  publishedAt: timestampSchema,
   cachedAt: z.null(),
   lastUsedAt: z.null(),
   hits: z.int(),
@@ -119,7 +128,7 @@ export type UncachedModule = z.infer<typeof UncachedModule>
 export type UncachedItem = UncachedPackage | UncachedModule
 
 /** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */
-export const RepositoryQuery = PackageQuery.pick({
+export const RepositoryListQuery = PackageListQuery.pick({
   scope: true,
   cursor: true,
   limit: true,
@@ -136,7 +145,7 @@ export const CachedRepository = z
     origin: z.string(),
     path: z.string(),
     /** The size on disk. */
-    size: bytes,
+    size: byteCountSchema,
     /** How many tags are frozen at their first commits. */
     releaseTags: z.int(),
     /**
@@ -154,7 +163,7 @@ const replica = z
   .optional()
   .describe('Only in a fleet: this response covers the directory of this replica only.')
 
-const indexedAt = time.optional().describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
+const indexedAt = timestampSchema.optional().describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
 
 /** What `published=true` adds to a page. The limit and the cursor cover `items` and `uncached` together. */
 function published<T extends z.ZodType>(row: T) {
@@ -167,12 +176,20 @@ function published<T extends z.ZodType>(row: T) {
   }
 }
 
-export const RepositoryPage = page(CachedRepository).extend({ replica, indexedAt })
-export const PackagePage = page(CachedPackage).extend({ replica, indexedAt, ...published(UncachedPackage) })
-export const ModulePage = page(CachedModule).extend({ replica, indexedAt, ...published(UncachedModule) })
+export const CachedRepositoryPage = createPageSchema(CachedRepository).extend({ replica, indexedAt })
+export const CachedPackagePage = createPageSchema(CachedPackage).extend({
+  replica,
+  indexedAt,
+  ...published(UncachedPackage),
+})
+export const CachedModulePage = createPageSchema(CachedModule).extend({
+  replica,
+  indexedAt,
+  ...published(UncachedModule),
+})
 
 /** The path below which each kind is listed and purged. It is also the kind's key in statistics. */
-export const COLLECTIONS: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
+export const API_COLLECTION_BY_KIND: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
 type Collection = 'packages' | 'modules'
 
 function perCollection<T>(schema: T): Record<Collection, T> {
@@ -180,12 +197,12 @@ function perCollection<T>(schema: T): Record<Collection, T> {
 }
 
 /** A page of any of these lists. */
-export const ItemPage = page(z.union([CachedPackage, CachedModule])).extend({
+export const CachedItemPage = createPageSchema(z.union([CachedPackage, CachedModule])).extend({
   replica,
   indexedAt,
   ...published(z.union([UncachedPackage, UncachedModule])),
 })
-export type ItemPage = z.infer<typeof ItemPage>
+export type CachedItemPage = z.infer<typeof CachedItemPage>
 
 /** `GET /origins` */
 export const OriginState = z.object({
@@ -196,78 +213,80 @@ export const OriginState = z.object({
    * limits our requests, and gets none until `retryAt`.
    */
   health: z.enum(['unknown', 'well', 'failing', 'backingOff']),
-  lastAnswerAt: time.nullable(),
-  lastError: z.object({ at: time, error: z.string(), code: z.string() }).nullable(),
+  lastAnswerAt: timestampSchema.nullable(),
+  lastError: z.object({ at: timestampSchema, error: z.string(), code: z.string() }).nullable(),
   /** The last failed request is not retried before this time. */
-  retryAt: time.nullable(),
+  retryAt: timestampSchema.nullable(),
   signatures: z.enum(['required', 'whenListed']),
   /**
    * Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires
    * soon.
    */
-  key: z.object({ isUsable: z.boolean(), expiresAt: time.nullable(), warning: z.string().nullable() }).optional(),
+  key: z
+    .object({ isUsable: z.boolean(), expiresAt: timestampSchema.nullable(), warning: z.string().nullable() })
+    .optional(),
   ...perCollection(z.int()),
 })
 export type OriginState = z.infer<typeof OriginState>
-export const OriginList = z.object({ items: z.array(OriginState), next: z.null() })
+export const OriginStateList = z.object({ items: z.array(OriginState), next: z.null() })
 
-const PrefetchFigures = z.object({ fetched: z.int(), used: z.int(), unusedBytes: bytes })
-export type PrefetchFigures = z.infer<typeof PrefetchFigures>
+const PrefetchFigures = z.object({ fetched: z.int(), used: z.int(), unusedBytes: byteCountSchema })
+export type PrefetchStatistics = z.infer<typeof PrefetchFigures>
 
-const total = z.object({ count: z.int(), bytes })
-const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: time }))
+const total = z.object({ count: z.int(), bytes: byteCountSchema })
+const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: timestampSchema }))
 
 /** The contents of a fleet's bucket, and the most used items across all replicas. */
 export const FleetStatistics = z.object({
-  indexedAt: time,
+  indexedAt: timestampSchema,
   packages: total,
   modules: total,
   repositories: total,
-  maxSize: bytes.nullable(),
+  maxSize: byteCountSchema.nullable(),
   top,
 })
 export type FleetStatistics = z.infer<typeof FleetStatistics>
 
 /** `GET /stats`. Counts are since startup, unless noted otherwise. */
-export const Statistics = z.object({
+export const MirrorStatistics = z.object({
   replica,
   /** Only with `scope=fleet` in a fleet. */
   fleet: FleetStatistics.optional(),
-  startedAt: time,
+  startedAt: timestampSchema,
   mode: z.enum(['online', 'sealed']),
-  ...perCollection(z.object({ count: z.int().nullable(), bytes: bytes.nullable() })),
+  ...perCollection(z.object({ count: z.int().nullable(), bytes: byteCountSchema.nullable() })),
   /** Only if git repositories are served. */
-  repositories: z.object({ count: z.int().nullable(), bytes: bytes.nullable() }).optional(),
+  repositories: z.object({ count: z.int().nullable(), bytes: byteCountSchema.nullable() }).optional(),
   /** Disk usage of everything stored, measured in whole blocks. Null until it has been calculated. */
   disk: z.object({
-    used: bytes.nullable(),
-    reserved: bytes,
-    maxSize: bytes.nullable(),
-    free: bytes,
-    minFree: bytes.nullable(),
+    used: byteCountSchema.nullable(),
+    reserved: byteCountSchema,
+    maxSize: byteCountSchema.nullable(),
+    free: byteCountSchema,
+    minFree: byteCountSchema.nullable(),
   }),
   /** Responses by outcome: `hit`, `miss`, `coalesced`, `stale`, `negative`. */
   answers: z.record(z.string(), z.int()),
   /** Hits and coalesced responses among all that had an outcome; null before the first. */
   hitRatio: z.number().min(0).max(1).nullable(),
   /** Bytes sent to clients, received from origins, and the difference that origins did not have to send. */
-  sentBytes: bytes,
-  receivedBytes: bytes,
-  savedBytes: bytes,
+  sentBytes: byteCountSchema,
+  receivedBytes: byteCountSchema,
+  savedBytes: byteCountSchema,
   /** The most used items of all time, most hits first. */
   top,
-  evictions: z.object({ items: z.int(), bytes }),
-  quarantine: z.object({ files: z.int(), bytes }),
+  evictions: z.object({ items: z.int(), bytes: byteCountSchema }),
+  quarantine: z.object({ files: z.int(), bytes: byteCountSchema }),
   /** Prefetched items of all time, and how many of them clients used. Missing if prefetching is off. */
   prefetch: PrefetchFigures.optional(),
   /**
    * The last reload, if any. `error` says why it was rejected, and `needsRestart` lists changed settings that need a
    * restart.
    */
-  reload: z.object({ at: time, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
+  reload: z.object({ at: timestampSchema, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
   /** The warnings about the access rules that are in use. Missing if there are none. */
   accessWarnings: z.array(z.string()).optional(),
   /** True if the mirror has `trustedExportKeys`, and missing otherwise. */
   requiresSignedImports: z.boolean().optional(),
 })
-export type Statistics = z.infer<typeof Statistics>
+export type MirrorStatistics = z.infer<typeof MirrorStatistics>

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { JobItem, JobOutcome } from './jobs.ts'
+import { JobItem, JobItemOutcome } from './jobs.ts'
 
 /** `export` is what other mirrors import; `mirror` is a directory as `terraform providers mirror` writes it. */
 const layout = z.enum(['export', 'mirror']).prefault('export')
@@ -20,7 +20,7 @@ export const ImportQuery = z.strictObject({
  * How long a signed import may take after its upload. The connection is silent while the mirror verifies and imports
  * its copy.
  */
-export const SIGNED_IMPORT_MS = 6 * 3_600_000
+export const SIGNED_IMPORT_TIMEOUT_MS = 6 * 3_600_000
 
 /** `GET /export`: selects the cached items that match all conditions. */
 export const ExportQuery = z.strictObject({
@@ -36,7 +36,7 @@ export const ExportQuery = z.strictObject({
 })
 
 /** The result for one item of an import. `held`: it was cached already. */
-export const ImportedItem = JobItem.pick({ item: true, reason: true, code: true }).extend({ outcome: JobOutcome })
+export const ImportedItem = JobItem.pick({ item: true, reason: true, code: true }).extend({ outcome: JobItemOutcome })
 export type ImportedItem = z.infer<typeof ImportedItem>
 
 /** Why a root that worked before a transfer may fail after it. */
@@ -59,7 +59,7 @@ export const ExportSigner = z.object({
 export type ExportSigner = z.infer<typeof ExportSigner>
 
 /** For people: `Transfers <ops@acme.example> (FINGERPRINT)`. */
-export function formatSigner({ userId, fingerprint }: Pick<ExportSigner, 'userId' | 'fingerprint'>): string {
+export function formatExportSigner({ userId, fingerprint }: Pick<ExportSigner, 'userId' | 'fingerprint'>): string {
   return `${userId} (${fingerprint})`
 }
 

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { page, pageQuery, time } from './common.ts'
+import { createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
 
 /** `GET /usage` */
-export const UsageQuery = pageQuery.extend({
+export const UsageQuery = pageQuerySchema.extend({
   address: z
     .string()
     .max(512)
@@ -13,25 +13,25 @@ export const UsageQuery = pageQuery.extend({
 })
 
 /** One caller that fetched one version or repository. */
-export const Fetch = z.object({
+export const FetchHistoryEntry = z.object({
   item: z.string(),
   /** The name of a token or identity, or else an IP address. */
   caller: z.string(),
   /** The project or the person that an OIDC token names, or else its subject. */
   project: z.string().nullable(),
-  firstFetchedAt: time,
-  lastFetchedAt: time,
+  firstFetchedAt: timestampSchema,
+  lastFetchedAt: timestampSchema,
 })
-export type Fetch = z.infer<typeof Fetch>
+export type FetchHistoryEntry = z.infer<typeof FetchHistoryEntry>
 
 /** How complete the fetch history is. */
 export const UsageCoverage = z.object({
   /** The history has the last fetch of every version that was fetched after this time. */
-  since: time,
+  since: timestampSchema,
   /** Callers whose last fetch was at this time or earlier may have been dropped. Null if the history is complete. */
-  droppedUntil: time.nullable(),
+  droppedUntil: timestampSchema.nullable(),
   /** The latest request for a matching version list by a caller that has no recorded fetch of any of its versions. */
-  listedWithoutFetch: Fetch.nullable(),
+  listedWithoutFetch: FetchHistoryEntry.nullable(),
   /** Some addresses that are in use and do not match, such as the same name at another registry. */
   similar: z.array(z.string()),
   /** False for a single mirror, which cannot lack the fetches of other replicas. Missing if that is not known. */
@@ -40,4 +40,7 @@ export const UsageCoverage = z.object({
 export type UsageCoverage = z.infer<typeof UsageCoverage>
 
 /** `recording` is false if `history.callers` is off. Then, and from older mirrors, `coverage` is missing. */
-export const UsagePage = page(Fetch).extend({ recording: z.boolean(), coverage: UsageCoverage.optional() })
+export const UsagePage = createPageSchema(FetchHistoryEntry).extend({
+  recording: z.boolean(),
+  coverage: UsageCoverage.optional(),
+})

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { PinName, PinSet } from './changes.ts'
-import { bytes, Problem } from './common.ts'
-import { Coverage, Job, JobWithItems, NotCovered } from './jobs.ts'
+import { PinSet, PinSetName } from './changes.ts'
+import { ApiErrorBody, byteCountSchema } from './common.ts'
+import { Job, JobWithItems, UncoveredDependency, WarmCoverage } from './jobs.ts'
 
 const MAX_ENTRIES = 10_000
 const MAX_FILES = 1_000
@@ -32,9 +32,9 @@ const Checkout = z.strictObject({
     .max(2 * MAX_CONFIGURATION_FILES)
     .optional(),
   /** What the sender could not read, for `coverage`. An entry with `item` is also a failed item of the job. */
-  notCovered: z.array(NotCovered).max(MAX_ENTRIES).optional(),
+  notCovered: z.array(UncoveredDependency).max(MAX_ENTRIES).optional(),
 })
-export type Checkout = z.infer<typeof Checkout>
+export type WarmCheckoutInfo = z.infer<typeof Checkout>
 
 /** `POST /warm` */
 export const WarmRequest = z.strictObject({
@@ -85,7 +85,7 @@ export const WarmRequest = z.strictObject({
   /** Respond when the job has ended, with an error if the command would fail. The default with `pin` or `strict`. */
   wait: z.boolean().optional(),
   /** The set in which the job pins its items before it ends. */
-  pin: PinName.optional(),
+  pin: PinSetName.optional(),
   /** Anything that is not covered is a failure too. */
   strict: z.boolean().optional(),
 })
@@ -96,7 +96,7 @@ const flag = z.enum(['true', 'false']).optional()
 /** The options of `WarmRequest`, for a body that is a lock file. `platform` and `client` can be repeated. */
 export const WarmQuery = z.strictObject({
   wait: flag,
-  pin: PinName.optional(),
+  pin: PinSetName.optional(),
   strict: flag,
   dryRun: flag,
   followModules: flag,
@@ -108,31 +108,31 @@ export const WarmQuery = z.strictObject({
 const warnings = z.array(z.string()).optional()
 
 /** The result of a dry run for one item. */
-export const PlannedItem = z.object({
+export const WarmPlanItem = z.object({
   item: z.string(),
   /** `fetch`: it would be downloaded. `held`: it is cached. The other values say why it cannot be fetched. */
   outcome: z.enum(['fetch', 'held', 'notPublished', 'refused', 'failed']),
   reason: z.string().optional(),
   /** Missing if unknown. */
-  size: bytes.optional(),
+  size: byteCountSchema.optional(),
 })
-export type PlannedItem = z.infer<typeof PlannedItem>
+export type WarmPlanItem = z.infer<typeof WarmPlanItem>
 
 /** The response to a dry run (200). `bytes` sums up the known sizes of what would be fetched. */
 export const WarmPlan = z.object({
-  items: z.array(PlannedItem),
-  bytes,
+  items: z.array(WarmPlanItem),
+  bytes: byteCountSchema,
   unknownSizes: z.int(),
-  coverage: Coverage.optional(),
+  coverage: WarmCoverage.optional(),
   warnings,
 })
 export type WarmPlan = z.infer<typeof WarmPlan>
 
 /** The response without `wait` (202). */
-export const WarmStarted = Job.extend({ warnings })
+export const WarmStartedResponse = Job.extend({ warnings })
 
 /** The response with `wait` (201): the job with a page of the items that failed, and the set that it pinned. */
 export const WarmResult = JobWithItems.extend({ pin: PinSet.optional(), warnings })
 
 /** The 422 response to a request that waits: the standard error fields, plus the result. */
-export const WarmFailure = z.union([WarmResult.extend(Problem.shape), WarmPlan.extend(Problem.shape)])
+export const WarmFailure = z.union([WarmResult.extend(ApiErrorBody.shape), WarmPlan.extend(ApiErrorBody.shape)])

@@ -187,7 +187,7 @@ export function isMirrorError(error: unknown): error is MirrorError {
 }
 
 /** The result of `work`, or undefined if it throws. */
-export function attempt<T>(work: () => T): T | undefined {
+export function tryOrUndefined<T>(work: () => T): T | undefined {
   try {
     return work()
   } catch {
@@ -196,7 +196,7 @@ export function attempt<T>(work: () => T): T | undefined {
 }
 
 /** The result of `parse`, or undefined for invalid input, which a MirrorError signals. Other errors are rethrown. */
-export function unlessInvalid<T>(parse: () => T): T | undefined {
+export function parseOrUndefined<T>(parse: () => T): T | undefined {
   try {
     return parse()
   } catch (error) {
@@ -205,12 +205,12 @@ export function unlessInvalid<T>(parse: () => T): T | undefined {
   }
 }
 
-export function messageOf(error: unknown): string {
+export function getErrorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
 
 /** The error for text that is not `expected`, such as `a provider address`. */
-export function inputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
+export function createInvalidInputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
   code: C,
   expected: string,
   text: string,
@@ -221,7 +221,7 @@ export function inputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
 }
 
 /** See `isNotFoundError`. */
-export const NOT_FOUND = [
+export const NOT_FOUND_CODES = [
   'PROVIDER_NOT_FOUND',
   'MODULE_NOT_FOUND',
   'VERSION_NOT_FOUND',
@@ -230,26 +230,26 @@ export const NOT_FOUND = [
   'NO_MODULE_SERVICE',
 ] as const satisfies readonly ErrorCode[]
 
-export type NotFoundCode = (typeof NOT_FOUND)[number]
+export type NotFoundCode = (typeof NOT_FOUND_CODES)[number]
 
 /**
  * True if the origin itself reports that an item does not exist. An outage never counts, because a client takes a 404
  * as final and looks elsewhere.
  */
-export function isNotFound(error: unknown): error is MirrorError<NotFoundCode> {
-  return isMirrorError(error) && error.is(...NOT_FOUND)
+export function isNotFoundError(error: unknown): error is MirrorError<NotFoundCode> {
+  return isMirrorError(error) && error.is(...NOT_FOUND_CODES)
 }
 
 /**
  * True if a sidecar's parent denied a request, or does not offer an item. Unlike an outage, this also applies to cached
  * items.
  */
-export function isFromParent(error: unknown): error is MirrorError & { fields: { isFromParent: true } } {
+export function isRejectedByParent(error: unknown): error is MirrorError & { fields: { isFromParent: true } } {
   return isMirrorError(error) && 'isFromParent' in error.fields
 }
 
 /** The codes for a published release that failed verification. */
-export const REFUSALS = [
+export const VERIFICATION_ERROR_CODES = [
   'CHECKSUMS_INVALID',
   'CHECKSUM_MISSING',
   'CHECKSUM_MISMATCH',
@@ -261,15 +261,15 @@ export const REFUSALS = [
   'RELEASE_CHANGED',
 ] as const satisfies readonly ErrorCode[]
 
-export type RefusalCode = (typeof REFUSALS)[number]
+export type VerificationErrorCode = (typeof VERIFICATION_ERROR_CODES)[number]
 
 /** True if the origin's files failed verification. A retry fails too, until the origin publishes other files. */
-export function isRefusal(error: unknown): error is MirrorError<RefusalCode> {
-  return isMirrorError(error) && error.is(...REFUSALS)
+export function isVerificationError(error: unknown): error is MirrorError<VerificationErrorCode> {
+  return isMirrorError(error) && error.is(...VERIFICATION_ERROR_CODES)
 }
 
 /** The codes for a client that fails authentication. */
-export const DENIALS = [
+export const ACCESS_DENIED_CODES = [
   'CREDENTIALS_MISSING',
   'TOKEN_UNKNOWN',
   'TOKEN_EXPIRED',

@@ -1,4 +1,4 @@
-import { attempt } from './errors.ts'
+import { tryOrUndefined } from './errors.ts'
 
 /** Any JSON value, as `JSON.parse` gives it. */
 export type JsonValue = null | boolean | number | string | JsonValue[] | JsonObject
@@ -13,7 +13,7 @@ export function isJsonObject(value: unknown): value is JsonObject {
 
 /** Undefined if the text is not JSON. */
 export function parseJson(text: Buffer | string): JsonValue | undefined {
-  return attempt(() => JSON.parse(text.toString()))
+  return tryOrUndefined(() => JSON.parse(text.toString()))
 }
 
 /** Undefined if the text is not a JSON object. */
@@ -23,12 +23,12 @@ export function parseJsonObject(text: Buffer | string): JsonObject | undefined {
 }
 
 /** The strings of a JSON array, other elements left out; empty for everything that is not an array. */
-export function stringElements(value: JsonValue | undefined): string[] {
+export function filterStringElements(value: JsonValue | undefined): string[] {
   return Array.isArray(value) ? value.filter((item) => typeof item === 'string') : []
 }
 
 /** A field as Go's JSON decoder finds it: the case of the key is ignored, and the last key that matches counts. */
-export function goField(object: JsonObject, lowerCaseName: string): JsonValue | undefined {
+export function getFieldIgnoringCase(object: JsonObject, lowerCaseName: string): JsonValue | undefined {
   const key = Object.keys(object).findLast((each) => each.toLowerCase() === lowerCaseName)
   return key === undefined ? undefined : object[key]
 }

@@ -1,6 +1,6 @@
 import { type Logger, pino, stdSerializers, symbols } from 'pino'
 import { isMirrorError } from './errors.ts'
-import { nameSources } from './runtime/source-stack.ts'
+import { applySourceMaps } from './runtime/source-stack.ts'
 
 /** What every part of Terramirror logs to: pino's interface. Passed explicitly, never a global. */
 export type Log = Logger
@@ -37,7 +37,7 @@ export function createLog({ level, format }: LogOptions, sink: LogSink): Log {
 }
 
 /** Writes a preformatted JSON line straight to the destination of `log`. */
-export function writeLine(log: Log, line: string): void {
+export function writeRawLogLine(log: Log, line: string): void {
   ;(log as unknown as Record<symbol, LogSink>)[symbols.streamSym]?.write(line)
 }
 
@@ -49,7 +49,7 @@ const MAX_BUFFERED_CHARACTERS = 64 * 1024
  * requests in a second than it could make system calls. The buffer is flushed on exit, and `kill -9` loses at most the
  * last 50 ms.
  */
-export function gatherLines(sink: LogSink): LogSink {
+export function createBufferedLogSink(sink: LogSink): LogSink {
   let buffered = ''
   let timer: NodeJS.Timeout | undefined
   const flush = (): void => {
@@ -95,7 +95,7 @@ function serializeError(error: unknown): unknown {
 /** With its stack, but without the properties that a library added: those may be requests and headers. */
 function serializeBug(error: Error): unknown {
   const { type, message, stack } = stdSerializers.err(error)
-  return { type, message, stack: nameSources(stack), ...('code' in error ? { code: String(error.code) } : {}) }
+  return { type, message, stack: applySourceMaps(stack), ...('code' in error ? { code: String(error.code) } : {}) }
 }
 
 /** `2026-12-01T10:00:00.000Z WARN  message key=value … [CODE] error (because: cause)` from one JSON line. */

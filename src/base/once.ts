@@ -1,5 +1,5 @@
 /** Computes a value once for each key, for as long as `cache` retains it. */
-export function once<T>(
+export function getOrCompute<T>(
   cache: Pick<Map<string, NoInfer<T>>, 'get'> & { set(key: string, value: NoInfer<T>): unknown },
   key: string,
   compute: () => T,

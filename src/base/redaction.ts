@@ -6,7 +6,7 @@ export function redactInput(text: string, length = 80): string {
 }
 
 /** A text without the logins and queries of the URLs in it, which may be percent-encoded. */
-export function redactLinks(text: string): string {
+export function redactUrlsInText(text: string): string {
   return text.replaceAll(/(?<=\/\/|%2F%2F)\S*(?:@|%40)/gi, '…@').replaceAll(/\?\S*|%3F[^\s&]*/gi, '?…')
 }
 

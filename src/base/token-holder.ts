@@ -9,6 +9,6 @@ export type TokenHolder = {
 }
 
 /** The name by which operators know the holder of a token. */
-export function nameOf({ project, user, subject }: Partial<TokenHolder>): string {
+export function getTokenHolderName({ project, user, subject }: Partial<TokenHolder>): string {
   return project ?? user ?? subject ?? ''
 }

@@ -2,11 +2,11 @@ import { existsSync } from 'node:fs'
 import { lstat, mkdir, rename, rmdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError, MirrorError } from '../base/errors.ts'
-import { storageError } from '../base/files/storage-error.ts'
-import { note } from '../command-line/terminal/output.ts'
+import { toStorageError } from '../base/files/storage-error.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
 import { lockDirectory } from './directory-lock.ts'
 import { isPrivateDirectory, isWritableByOthers } from './directory-permissions.ts'
-import { findCacheDirectory, findConfiguredCache } from './user-directories.ts'
+import { findCacheDirectory, findConfiguredCacheDirectory } from './user-directories.ts'
 
 const ADOPTION_WAIT_MS = 90_000
 
@@ -15,7 +15,7 @@ const ADOPTION_WAIT_MS = 90_000
  * @throws MirrorError `CONFIGURATION` if it cannot be created, or if other users can write to it; `STORAGE_FULL`
  */
 export async function createCacheDirectory(): Promise<string> {
-  const [cache, volume, user] = [findCacheDirectory(), findConfiguredCache(), process.geteuid?.()]
+  const [cache, volume, user] = [findCacheDirectory(), findConfiguredCacheDirectory(), process.geteuid?.()]
   try {
     const isNew = (await mkdir(cache, { recursive: true, mode: 0o700 })) !== undefined
     if (user === undefined) return cache
@@ -34,7 +34,7 @@ export async function createCacheDirectory(): Promise<string> {
     await adoptItems(join(volume, 'mirror'), cache)
     return cache
   } catch (error) {
-    throw explainCacheError(error)
+    throw toCacheDirectoryError(error)
   }
 }
 
@@ -42,7 +42,7 @@ async function warnOfUntrusted(directories: readonly string[], cache: string): P
   for (const directory of directories) {
     if (await lstat(directory).then(isPrivateDirectory, () => true)) continue
     const problem = `${directory} is not used, because other users could have replaced its providers`
-    note(
+    printNotice(
       `warning: ${problem}. The cache is now ${cache}. Delete the older ones, and keep the modes of this one private`,
     )
   }
@@ -54,15 +54,17 @@ async function adoptItems(earlier: string, cache: string): Promise<void> {
   if (existsSync(data) || !(await lstat(earlier).then(isPrivateDirectory, () => false))) return
   await using _lock = await lockDirectory(join(cache, 'locks', 'adopt'), AbortSignal.timeout(ADOPTION_WAIT_MS))
   if (existsSync(data)) return
-  const { adoptDataDirectory } = await import('./built-in-mirror/local-merge.ts')
-  await adoptDataDirectory(earlier, unfinished)
+  const { migrateDataDirectory } = await import('./built-in-mirror/local-merge.ts')
+  await migrateDataDirectory(earlier, unfinished)
   await rename(unfinished, data)
-  note(`other users can write beside ${earlier}, so its items are now in ${data}. You can delete the old directory`)
+  printNotice(
+    `other users can write beside ${earlier}, so its items are now in ${data}. You can delete the old directory`,
+  )
 }
 
 /** Adds the remedy to an error of the file system. */
-export function explainCacheError(error: unknown): MirrorError {
-  const converted = storageError('use the cache directory', findCacheDirectory(), error)
+export function toCacheDirectoryError(error: unknown): MirrorError {
+  const converted = toStorageError('use the cache directory', findCacheDirectory(), error)
   if (isMirrorError(error) || converted.is('STORAGE_FULL')) return converted
   const message = `${converted.message} Set TERRAMIRROR_CACHE_DIR to a directory that you can write to.`
   return new MirrorError('CONFIGURATION', message, {}, error)

@@ -1,24 +1,29 @@
 import { MirrorError } from '../base/errors.ts'
-import { loadText } from '../base/files/text-file.ts'
-import { note } from '../command-line/terminal/output.ts'
-import { isBearerToken, TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
+import { tryReadTextFile } from '../base/files/text-file.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
+import { isBearerToken, TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import { fetchJson } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
-import { keepRenewed } from './login/renewal.ts'
+import { createLoginTokenGetter } from './login/renewal.ts'
 import type { StoredLogin } from './login/stored-login.ts'
-import { type GetToken, keepValid, type Lease, RENEW_AGAIN_MS } from './token-renewal.ts'
+import {
+  createRenewingTokenGetter,
+  type ExpiringToken,
+  type GetToken,
+  TOKEN_RENEWAL_RETRY_MS,
+} from './token-renewal.ts'
 
 /** A GitHub token lasts five minutes. It is renewed long before, so that an outage of GitHub can be bridged. */
 const RENEW_AFTER_MS = 60_000
 const GITHUB_LIMIT_MS = 8_000
 
 /** The `source` of a stored login. */
-export const LOGIN_SOURCE = '"terramirror login"'
+export const LOGIN_CREDENTIALS_SOURCE = '"terramirror login"'
 
 /** Reports a problem with the credentials that does not stop the command. */
-export type Warn = (text: string) => void
+export type WarningCallback = (text: string) => void
 
-export interface CredentialOptions {
+export interface MirrorCredentialOptions {
   /** A token from the command line. */
   readonly token?: string | undefined
   /** A file with the token. It is read for every request, because Kubernetes and others replace it. */
@@ -27,7 +32,7 @@ export interface CredentialOptions {
   readonly audience?: string | undefined
 }
 
-export interface Credentials {
+export interface MirrorCredentials {
   /** Where the token comes from, for messages. */
   readonly source: string
   /** The identity that a login had at the sign-in. */
@@ -43,18 +48,18 @@ export interface Credentials {
  * The first of: a given token, a token file, `TERRAMIRROR_TOKEN`, the stored login, the OIDC token of a GitHub Actions
  * job. Undefined if there is none.
  */
-export function findCredentials(
+export function findMirrorCredentials(
   mirror: URL,
-  options: CredentialOptions,
+  options: MirrorCredentialOptions,
   login: StoredLogin | undefined,
-  warn: Warn = note,
-): Credentials | undefined {
+  warn: WarningCallback = printNotice,
+): MirrorCredentials | undefined {
   const { env } = process
   const { token: given, tokenFile, audience = mirror.href } = options
   if (given !== undefined) return { source: '--token', getToken: async () => checkToken(given, '--token') }
   if (tokenFile !== undefined) return { source: tokenFile, getToken: () => readTokenFile(tokenFile) }
-  const token = env[TOKEN_VARIABLE]?.trim()
-  if (token) return { source: TOKEN_VARIABLE, getToken: async () => checkToken(token, TOKEN_VARIABLE) }
+  const token = env[TOKEN_ENV_VARIABLE]?.trim()
+  if (token) return { source: TOKEN_ENV_VARIABLE, getToken: async () => checkToken(token, TOKEN_ENV_VARIABLE) }
   const job = findGitHubCredentials(audience)
   if (login === undefined) return job
   if (job !== undefined) {
@@ -62,11 +67,11 @@ export function findCredentials(
       `A login on this runner takes precedence over the job's OIDC token. To remove it: terramirror logout ${mirror}`,
     )
   }
-  return { source: LOGIN_SOURCE, identity: login.identity, getToken: keepRenewed(mirror, login) }
+  return { source: LOGIN_CREDENTIALS_SOURCE, identity: login.identity, getToken: createLoginTokenGetter(mirror, login) }
 }
 
 /** Undefined unless this is a job of GitHub Actions that may request OIDC tokens. */
-export function findGitHubCredentials(audience: string): Credentials | undefined {
+export function findGitHubCredentials(audience: string): MirrorCredentials | undefined {
   const { env } = process
   const url = URL.parse(env.ACTIONS_ID_TOKEN_REQUEST_URL ?? '')
   if (url === null || !env.ACTIONS_ID_TOKEN_REQUEST_TOKEN) return undefined
@@ -75,7 +80,7 @@ export function findGitHubCredentials(audience: string): Credentials | undefined
 }
 
 async function readTokenFile(file: string): Promise<string> {
-  const read = await loadText(file)
+  const read = await tryReadTextFile(file)
   if ('problem' in read) throw new MirrorError('CONFIGURATION', `the token file ${file} ${read.problem}`, {})
   return checkToken(read.text.trim(), file)
 }
@@ -85,8 +90,8 @@ function checkToken(token: string, source: string): string {
   throw new MirrorError('CONFIGURATION', `${source}: expected one token of letters, digits and -._~+/=`, {})
 }
 
-function fromGitHub(url: URL, requestToken: string, source: string): Credentials {
-  const renew = async (): Promise<Lease> => {
+function fromGitHub(url: URL, requestToken: string, source: string): MirrorCredentials {
+  const renew = async (): Promise<ExpiringToken> => {
     const headers = { authorization: `Bearer ${requestToken}`, 'user-agent': 'Terramirror' }
     const { value } = await fetchJson(url, { headers, signal: AbortSignal.timeout(GITHUB_LIMIT_MS) })
     const token = checkToken(String(value ?? ''), source)
@@ -94,11 +99,11 @@ function fromGitHub(url: URL, requestToken: string, source: string): Credentials
     const expiresAt = typeof exp === 'number' ? exp * 1000 : Number.POSITIVE_INFINITY
     return { token, expiresAt, renewAt: Math.min(Date.now() + RENEW_AFTER_MS, (Date.now() + expiresAt) / 2) }
   }
-  const giveUp = (error: Error, { token }: Lease): Lease => {
-    const later = Date.now() + RENEW_AGAIN_MS
+  const giveUp = (error: Error, { token }: ExpiringToken): ExpiringToken => {
+    const later = Date.now() + TOKEN_RENEWAL_RETRY_MS
     // The mirror decides about an expired token: it may have leeway, or need no credentials.
     if (token !== '') return { token, renewAt: later, expiresAt: later }
     throw new MirrorError('CREDENTIALS_MISSING', `cannot get an OIDC token from GitHub Actions: ${error.message}`, {})
   }
-  return { source, getToken: keepValid({ token: '', renewAt: 0, expiresAt: 0 }, { renew, giveUp }) }
+  return { source, getToken: createRenewingTokenGetter({ token: '', renewAt: 0, expiresAt: 0 }, { renew, giveUp }) }
 }

@@ -6,8 +6,8 @@ import { connect, createServer, type Socket } from 'node:net'
 import { hostname } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { attempt } from '../base/errors.ts'
-import { errnoOf, unlessMissing } from '../base/files/storage-error.ts'
+import { tryOrUndefined } from '../base/errors.ts'
+import { fallbackIfMissing, getErrnoCode } from '../base/files/storage-error.ts'
 
 /**
  * To take the lock, a process puts a claim file into the directory. It has the lock if it then finds no other live
@@ -40,7 +40,7 @@ export async function lockDirectory(directory: string, signal: AbortSignal): Pro
     using attempt = new DisposableStack()
     // The directory may be removed at any time, even while `mkdir` looks at it.
     await create().catch(create)
-    const own = await unlessMissing(placeClaim(resolve(directory), attempt), undefined)
+    const own = await fallbackIfMissing(placeClaim(resolve(directory), attempt), undefined)
     const competitor = own === undefined ? undefined : await findCompetingClaim(resolve(directory), own)
     // A competitor that checked before our socket was listening has removed our claim.
     if (own !== undefined && competitor === undefined && existsSync(join(directory, own))) {
@@ -67,7 +67,7 @@ export function tryLockDirectory(directory: string): Promise<AsyncDisposable | u
 /** Resolves to the name of the claim. Disposing of `resources` withdraws it. */
 async function placeClaim(directory: string, resources: DisposableStack): Promise<string> {
   // A socket is reachable only in the same kernel, and not through a second mount of a network file system.
-  const mount = hash('sha256', `${identifyKernel()} ${(await stat(directory)).dev}`).slice(0, 8)
+  const mount = hash('sha256', `${getKernelBootId()} ${(await stat(directory)).dev}`).slice(0, 8)
   const base = `lock-${mount}-${randomBytes(8).toString('hex')}`
   const waiters = new Set<Socket>()
   const server = createServer((socket) => {
@@ -101,7 +101,7 @@ function removeClaim(file: string): void {
 
 /** A live claim other than `own`. Its `connection` closes when it is withdrawn. Dead claims are removed. */
 async function findCompetingClaim(directory: string, own: string): Promise<{ connection?: Socket } | undefined> {
-  for (const name of await unlessMissing(readdir(directory), [])) {
+  for (const name of await fallbackIfMissing(readdir(directory), [])) {
     const [, mount, isSocket] = CLAIM.exec(name) ?? []
     if (mount === undefined || name === own) continue
     if (isSocket && own.startsWith(`lock-${mount}-`)) {
@@ -109,10 +109,10 @@ async function findCompetingClaim(directory: string, own: string): Promise<{ con
         return { connection: await withSocketPath(directory, name, connectTo) }
       } catch (error) {
         // A process that is too busy to accept, or that we may not connect to, still exists.
-        if (!['ECONNREFUSED', 'ENOENT', 'ENOTSOCK'].includes(errnoOf(error) ?? '')) return {}
+        if (!['ECONNREFUSED', 'ENOENT', 'ENOTSOCK'].includes(getErrnoCode(error) ?? '')) return {}
       }
     } else {
-      const { mtimeMs } = await unlessMissing(stat(join(directory, name)), { mtimeMs: 0 })
+      const { mtimeMs } = await fallbackIfMissing(stat(join(directory, name)), { mtimeMs: 0 })
       if (Date.now() - mtimeMs < HEARTBEAT_TIMEOUT_MS) return {}
     }
     await rm(join(directory, name), { force: true })
@@ -138,6 +138,6 @@ async function withSocketPath<T>(directory: string, name: string, use: (path: st
 }
 
 /** Differs between machines, and is the same for all containers of one. */
-export function identifyKernel(): string {
-  return attempt(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')) ?? hostname()
+export function getKernelBootId(): string {
+  return tryOrUndefined(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')) ?? hostname()
 }

@@ -2,13 +2,13 @@ import type { Agent, IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
 import { MirrorError } from '../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
-import { listPublicRoots } from '../base/net/ca-certificates.ts'
+import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
 import {
-  createAgent,
-  readWhole,
-  sendHttp,
+  createHttpAgent,
+  type HttpTransportRequest,
+  readResponseBody,
+  sendHttpRequest,
   type TransportError,
-  type TransportRequest,
 } from '../base/net/http-transport.ts'
 import { redactUrl } from '../base/redaction.ts'
 
@@ -20,7 +20,7 @@ const IDLE_TIMEOUT_MS = 20 * 60_000
 const MAX_TEXT_BYTES = 16_000_000
 const MAX_REDIRECTS = 3
 
-export type HttpRequest = Pick<TransportRequest, 'method' | 'headers' | 'signal'> & {
+export type ClientHttpRequest = Pick<HttpTransportRequest, 'method' | 'headers' | 'signal'> & {
   readonly body?: Readable | undefined
 }
 
@@ -28,9 +28,9 @@ export type HttpRequest = Pick<TransportRequest, 'method' | 'headers' | 'signal'
  * Sends a request and resolves at the response headers, whatever the status. The caller reads or destroys the response.
  * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
  */
-export function sendRequest(url: URL, agent: Agent, request: HttpRequest = {}): Promise<IncomingMessage> {
+export function sendClientRequest(url: URL, agent: Agent, request: ClientHttpRequest = {}): Promise<IncomingMessage> {
   const limits = { connectMs: CONNECT_LIMIT_MS, idleTimeoutMs: IDLE_TIMEOUT_MS }
-  return sendHttp(url, { ...request, ...limits, agent }).catch((error: TransportError) => {
+  return sendHttpRequest(url, { ...request, ...limits, agent }).catch((error: TransportError) => {
     const isTls = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(error.code ?? '')
     const problem = isTls ? `the certificate of ${url.host} is not trusted` : `cannot reach ${url.host}`
     const fields = { host: url.host, upstreamUrl: url.origin }
@@ -40,8 +40,8 @@ export function sendRequest(url: URL, agent: Agent, request: HttpRequest = {}): 
 }
 
 /** Reads a whole small response. @throws MirrorError `UPSTREAM_UNREACHABLE` if it breaks off or is over 16 MB */
-export function readBody(response: Readable, url: URL): Promise<Buffer> {
-  return readWhole(response, MAX_TEXT_BYTES).catch((error: Error) => {
+export function readSmallBody(response: Readable, url: URL): Promise<Buffer> {
+  return readResponseBody(response, MAX_TEXT_BYTES).catch((error: Error) => {
     const message = `cannot read the response of ${url.host}: ${error.message}`
     throw new MirrorError('UPSTREAM_UNREACHABLE', message, { host: url.host, upstreamUrl: url.origin }, error)
   })
@@ -58,24 +58,29 @@ interface BufferedResponse {
  * Fetches a small response, whatever its status, by default from a server with a publicly trusted certificate.
  * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
  */
-export async function fetchWhole(url: URL, request: HttpRequest, ca?: string[]): Promise<BufferedResponse> {
-  const agent = createAgent(url, url.protocol === 'http:' ? {} : { ca: ca ?? listPublicRoots() })
+export async function fetchBuffered(url: URL, request: ClientHttpRequest, ca?: string[]): Promise<BufferedResponse> {
+  const agent = createHttpAgent(url, url.protocol === 'http:' ? {} : { ca: ca ?? listDefaultRootCas() })
   try {
-    const response = await sendRequest(url, agent, request)
-    return { url, status: response.statusCode ?? 0, headers: response.headers, body: await readBody(response, url) }
+    const response = await sendClientRequest(url, agent, request)
+    return {
+      url,
+      status: response.statusCode ?? 0,
+      headers: response.headers,
+      body: await readSmallBody(response, url),
+    }
   } finally {
     agent.destroy()
   }
 }
 
 /** Like `fetchBuffered`, but follows redirects to https. Only the first host gets the headers. */
-export async function fetchFollowing(
+export async function fetchFollowingRedirects(
   first: URL,
-  { headers = {}, signal }: HttpRequest,
+  { headers = {}, signal }: ClientHttpRequest,
   ca?: string[],
 ): Promise<BufferedResponse> {
   for (let url = first, redirects = 0; ; redirects++) {
-    const response = await fetchWhole(url, { headers: url.origin === first.origin ? headers : {}, signal }, ca)
+    const response = await fetchBuffered(url, { headers: url.origin === first.origin ? headers : {}, signal }, ca)
     const { location } = response.headers
     const next = response.status >= 300 && location ? URL.parse(location, url) : undefined
     if (next?.protocol !== 'https:' || redirects === MAX_REDIRECTS) return response
@@ -87,16 +92,16 @@ export async function fetchFollowing(
  * Fetches one JSON object.
  * @throws MirrorError `UPSTREAM_STATUS` for any other response; `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
  */
-export async function fetchJson(url: URL, request: HttpRequest): Promise<JsonObject> {
-  const response = await fetchWhole(url, request)
-  assertOk(response)
+export async function fetchJson(url: URL, request: ClientHttpRequest): Promise<JsonObject> {
+  const response = await fetchBuffered(url, request)
+  assertHttpOk(response)
   const json = parseJsonObject(response.body)
   if (json === undefined) throw unexpected(response, 'something other than JSON')
   return json
 }
 
 /** @throws MirrorError `UPSTREAM_STATUS` unless the status is 200 */
-export function assertOk(response: BufferedResponse): void {
+export function assertHttpOk(response: BufferedResponse): void {
   if (response.status !== 200) throw unexpected(response, `HTTP ${response.status}`)
 }
 

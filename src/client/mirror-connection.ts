@@ -2,15 +2,15 @@ import type { Agent, IncomingMessage } from 'node:http'
 import { Readable } from 'node:stream'
 import { MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
-import { createAgent } from '../base/net/http-transport.ts'
+import { createHttpAgent } from '../base/net/http-transport.ts'
 import {
   CLIENT_PROFILE_PATH,
   ClientProfile,
   RELATIVE_LINKS_HEADER,
   REQUIRE_IDENTITY_HEADER,
 } from '../terraform/protocol/client-profile.ts'
-import { type HttpRequest, readBody, sendRequest } from './http-request.ts'
-import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
+import { type ClientHttpRequest, readSmallBody, sendClientRequest } from './http-request.ts'
+import { createResumableResponse, type MirrorResponseStream } from './resumed-response.ts'
 import type { GetToken } from './token-renewal.ts'
 
 /** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
@@ -22,7 +22,7 @@ const MAX_RETRIES = 3
 const LINK_SIGNATURE = /^((?:providers|v1)\/[^?~]*\/)~[^/?]*\//
 
 /** The user agent of the requests that the commands make themselves. */
-export const OWN_USER_AGENT = 'Terramirror-Client'
+export const CLIENT_COMMAND_USER_AGENT = 'Terramirror-Client'
 
 export interface MirrorEndpoint {
   /** Ends with `/`. */
@@ -36,7 +36,7 @@ export interface MirrorEndpoint {
 /** The public API of one mirror, with the caller's credentials. Disposing of it closes all connections. */
 export class MirrorConnection implements Disposable {
   /** Called for every response, before its body is read. */
-  onResponse: (path: string, request: HttpRequest, response: IncomingMessage) => void = () => undefined
+  onResponse: (path: string, request: ClientHttpRequest, response: IncomingMessage) => void = () => undefined
   /** Keeps a command that began with one identity from continuing under a later identity's or the anonymous policy. */
   requiredIdentity: string | undefined
   readonly #rediscover: (() => Promise<MirrorEndpoint>) | undefined
@@ -57,7 +57,7 @@ export class MirrorConnection implements Disposable {
    * one. With `rediscover`, any request continues with the mirror's next process, even in mid-response.
    * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; any error of `getToken` or `rediscover`
    */
-  async request(path: string, request: HttpRequest = {}): Promise<MirrorResponse> {
+  async request(path: string, request: ClientHttpRequest = {}): Promise<MirrorResponseStream> {
     if (this.#rediscover !== undefined) return await this.#requestAcrossRestarts(path, request, this.#rediscover)
     const response = await this.#send(path, request).catch((error: Error) => {
       const wasReset = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ECONNRESET'
@@ -81,7 +81,7 @@ export class MirrorConnection implements Disposable {
     const limit = AbortSignal.timeout(limitMs)
     const response = await this.request(path, { signal: signal ? AbortSignal.any([signal, limit]) : limit })
     if (response.statusCode !== 200) throw await this.readRejection(response)
-    return { headers: response.headers, body: await readBody(response, this.#endpoint.url) }
+    return { headers: response.headers, body: await readSmallBody(response, this.#endpoint.url) }
   }
 
   /** Requests one byte of a locally cached archive, to update the mirror's usage and eviction order. Never rejects. */
@@ -92,10 +92,10 @@ export class MirrorConnection implements Disposable {
   }
 
   /** Reads an error response. `detail` is the mirror's error code, if the response came from a mirror. */
-  async readRejection(response: MirrorResponse): Promise<MirrorError<'UPSTREAM_STATUS'>> {
+  async readRejection(response: MirrorResponseStream): Promise<MirrorError<'UPSTREAM_STATUS'>> {
     const { url } = this.#endpoint
     const { statusCode: upstreamStatus = 0 } = response
-    const { error, code, request_id: id } = parseJsonObject(await readBody(response, url)) ?? {}
+    const { error, code, request_id: id } = parseJsonObject(await readSmallBody(response, url)) ?? {}
     // The other errors are also in the summary of `exec`, with the ID.
     const reference = upstreamStatus === 401 && typeof id === 'string' ? `, request ${id}` : ''
     const fields = { host: url.host, upstreamUrl: url.origin, upstreamStatus }
@@ -119,11 +119,11 @@ export class MirrorConnection implements Disposable {
 
   async #requestAcrossRestarts(
     path: string,
-    request: HttpRequest,
+    request: ClientHttpRequest,
     rediscover: () => Promise<MirrorEndpoint>,
-  ): Promise<MirrorResponse> {
+  ): Promise<MirrorResponseStream> {
     // Only git sends a body: the few commits that it wants and has.
-    const body = request.body && (await readBody(request.body, this.#endpoint.url))
+    const body = request.body && (await readSmallBody(request.body, this.#endpoint.url))
     let used = this.#endpoint
     let retries = 0
     const hasMoved = async (): Promise<boolean> => {
@@ -150,25 +150,25 @@ export class MirrorConnection implements Disposable {
     const response = await send()
     this.onResponse(path, request, response)
     // A mirror that still runs has broken off on purpose, for example because an archive failed verification.
-    return resumeResponse(response, async () => (mayRetry() && (await hasMoved()) ? await send() : undefined))
+    return createResumableResponse(response, async () => (mayRetry() && (await hasMoved()) ? await send() : undefined))
   }
 
-  async #send(path: string, request: HttpRequest): Promise<IncomingMessage> {
+  async #send(path: string, request: ClientHttpRequest): Promise<IncomingMessage> {
     const endpoint = this.#endpoint
     const { url, ca, getToken } = endpoint
     // By default, NODE_TLS_REJECT_UNAUTHORIZED=0 would make Node.js ignore the CA.
-    const agent = this.#agents.get(endpoint) ?? createAgent(url, ca && { ca, rejectUnauthorized: true })
+    const agent = this.#agents.get(endpoint) ?? createHttpAgent(url, ca && { ca, rejectUnauthorized: true })
     this.#agents.set(endpoint, agent)
     const send = (token: string | undefined): Promise<IncomingMessage> => {
       const headers = {
-        'user-agent': OWN_USER_AGENT,
+        'user-agent': CLIENT_COMMAND_USER_AGENT,
         ...request.headers,
         [RELATIVE_LINKS_HEADER]: 'true',
         ...(this.requiredIdentity && { [REQUIRE_IDENTITY_HEADER]: this.requiredIdentity }),
         ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       }
       // Joined as text, so that no path can lead to another host.
-      return sendRequest(new URL(url.href + path), agent, { ...request, headers })
+      return sendClientRequest(new URL(url.href + path), agent, { ...request, headers })
     }
     const token = await getToken?.()
     const response = await send(token)
@@ -181,7 +181,7 @@ export class MirrorConnection implements Disposable {
 }
 
 /** A mirror that has accepted this caller. The caller disposes of it. */
-export interface OpenMirror extends Disposable {
+export interface ConnectedMirror extends Disposable {
   readonly connection: MirrorConnection
   readonly profile: ClientProfile
   readonly isBuiltIn: boolean
@@ -194,7 +194,7 @@ export interface OpenMirror extends Disposable {
 }
 
 /** Fetches the profile. The result owns the connection, which is closed if this fails. */
-export async function openConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<OpenMirror> {
+export async function openMirrorConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<ConnectedMirror> {
   using opened = new DisposableStack()
   const profile = await opened.use(connection).fetchProfile()
   connection.requiredIdentity = profile.identity
@@ -203,6 +203,6 @@ export async function openConnection(connection: MirrorConnection, isBuiltIn: bo
 }
 
 /** The path that a relative link in the response for `path` leads to. */
-export function resolveLink(path: string, link: string): string {
+export function resolveRelativeLink(path: string, link: string): string {
   return new URL(link, `http://mirror/${path}`).pathname.slice(1)
 }

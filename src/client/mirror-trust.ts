@@ -2,13 +2,13 @@ import type { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import { MirrorError } from '../base/errors.ts'
 import { parseCertificates, readCaFile } from '../base/net/ca-certificates.ts'
-import { createAgent } from '../base/net/http-transport.ts'
-import { readBody, sendRequest } from './http-request.ts'
+import { createHttpAgent } from '../base/net/http-transport.ts'
+import { readSmallBody, sendClientRequest } from './http-request.ts'
 
 const FETCH_LIMIT_MS = 15_000
 
 /** How the user names the private CA of a mirror. */
-export interface TrustOptions {
+export interface CaTrustOptions {
   readonly caFile?: string | undefined
   /** SHA-256 of the CA certificate in hexadecimal, with or without colons. */
   readonly caFingerprint?: string | undefined
@@ -20,7 +20,7 @@ export interface TrustOptions {
  */
 export async function findPrivateCa(
   mirror: URL,
-  { caFile, caFingerprint }: TrustOptions,
+  { caFile, caFingerprint }: CaTrustOptions,
 ): Promise<string[] | undefined> {
   if (mirror.protocol === 'http:') return undefined
   if (caFile === undefined && caFingerprint === undefined) return undefined
@@ -44,15 +44,15 @@ function parseFingerprint(text: string): string {
 
 /** The chain that the server presents, and its `/ca.pem`. Nothing is verified yet, so no token is sent. */
 async function fetchCertificates(mirror: URL): Promise<X509Certificate[]> {
-  const agent = createAgent(mirror, { rejectUnauthorized: false })
+  const agent = createHttpAgent(mirror, { rejectUnauthorized: false })
   try {
-    const response = await sendRequest(new URL('ca.pem', mirror), agent, {
+    const response = await sendClientRequest(new URL('ca.pem', mirror), agent, {
       signal: AbortSignal.timeout(FETCH_LIMIT_MS),
     })
     const chain: X509Certificate[] = []
     let next = (response.socket as TLSSocket).getPeerX509Certificate()
     for (; next !== undefined; next = next.issuerCertificate) chain.push(next)
-    return [...chain, ...parseCertificates(await readBody(response, mirror))]
+    return [...chain, ...parseCertificates(await readSmallBody(response, mirror))]
   } finally {
     agent.destroy()
   }

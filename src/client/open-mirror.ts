@@ -1,21 +1,32 @@
 import { isMirrorError, MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
-import { listPublicRoots } from '../base/net/ca-certificates.ts'
+import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
-import { readInstalledCa } from '../base/runtime/installed-mirror.ts'
-import { note } from '../command-line/terminal/output.ts'
-import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
-import { LOGIN_PATH, LoginSettings } from '../terraform/protocol/login.ts'
+import { readInstalledMirrorCa } from '../base/runtime/installed-mirror.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
+import { TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
+import { LOGIN_SETTINGS_PATH, LoginSettings } from '../terraform/protocol/login.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
-import { type CredentialOptions, type Credentials, findCredentials, LOGIN_SOURCE, type Warn } from './credentials.ts'
+import {
+  findMirrorCredentials,
+  LOGIN_CREDENTIALS_SOURCE,
+  type MirrorCredentialOptions,
+  type MirrorCredentials,
+  type WarningCallback,
+} from './credentials.ts'
 import { LoginFile, type StoredLogin } from './login/stored-login.ts'
-import { MirrorConnection, type MirrorEndpoint, type OpenMirror, openConnection } from './mirror-connection.ts'
-import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
+import {
+  type ConnectedMirror,
+  MirrorConnection,
+  type MirrorEndpoint,
+  openMirrorConnection,
+} from './mirror-connection.ts'
+import { type CaTrustOptions, findPrivateCa } from './mirror-trust.ts'
 import { findTerraformCredentials } from './terraform-credentials.ts'
 
 const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATUS', 'UPSTREAM_INVALID'] as const
 
-export interface MirrorOptions extends CredentialOptions, TrustOptions {
+export interface OpenMirrorOptions extends MirrorCredentialOptions, CaTrustOptions {
   /** The base URL of a team's mirror. Undefined for the built-in one. */
   readonly url: URL | undefined
 }
@@ -24,16 +35,19 @@ export interface MirrorOptions extends CredentialOptions, TrustOptions {
  * Connects to a team's mirror, or starts the built-in one, and learns what this caller may use.
  * @throws MirrorError with what to do about it
  */
-export async function openMirror({ url, ...options }: MirrorOptions, warn: Warn = note): Promise<OpenMirror> {
-  if (url === undefined) return await openConnection(await connectToLocalMirror(), true)
+export async function openMirror(
+  { url, ...options }: OpenMirrorOptions,
+  warn: WarningCallback = printNotice,
+): Promise<ConnectedMirror> {
+  if (url === undefined) return await openMirrorConnection(await connectToLocalMirror(), true)
   const file = new LoginFile(url)
   const login = await file.read()
-  const credentials = findCredentials(url, options, login, warn)
+  const credentials = findMirrorCredentials(url, options, login, warn)
   if (credentials === undefined && file.exists()) {
     const message = `your login in ${file.path} is damaged or cannot be read\nRun: terramirror login ${url}`
     throw new MirrorError('CONFIGURATION', message, {})
   }
-  if (credentials !== undefined) assertEncrypted(url)
+  if (credentials !== undefined) assertSecureTokenTransport(url)
   const ca = (await findPrivateCa(url, options)) ?? login?.ca
   // A job may have the OIDC permission only for its cloud provider, and the mirror may not need a token.
   const missing = await credentials?.getToken().then(
@@ -59,26 +73,30 @@ export async function openMirror({ url, ...options }: MirrorOptions, warn: Warn 
     return anonymous
   })
   if (!mirror.hasCredentials) checkMissingToken(mirror, { url, ...options }, missing, warn)
-  if (login !== undefined && credentials?.source === LOGIN_SOURCE) await warnOfNewScopes(url, mirror, login, warn)
+  if (login !== undefined && credentials?.source === LOGIN_CREDENTIALS_SOURCE)
+    await warnOfNewScopes(url, mirror, login, warn)
   return { ...mirror, caSource: describeCa(url, options, ca) }
 }
 
 function describeCa(
   { hostname }: URL,
-  { caFile, caFingerprint }: TrustOptions,
+  { caFile, caFingerprint }: CaTrustOptions,
   ca: string[] | undefined,
 ): string | undefined {
   if (ca !== undefined)
     return caFile ?? (caFingerprint === undefined ? 'the CA of your login' : 'the given fingerprint')
-  return readInstalledCa(hostname) && "the CA that was installed with this command, or this machine's root certificates"
+  return (
+    readInstalledMirrorCa(hostname) &&
+    "the CA that was installed with this command, or this machine's root certificates"
+  )
 }
 
 /** Reports or stops a job that was meant to have a token. `failure` is that of GitHub's token service. */
 function checkMissingToken(
-  mirror: OpenMirror,
-  { url, audience }: MirrorOptions & { url: URL },
+  mirror: ConnectedMirror,
+  { url, audience }: OpenMirrorOptions & { url: URL },
   failure: Error | undefined,
-  warn: Warn,
+  warn: WarningCallback,
 ): void {
   const { hasIdentities, hasOnlyLogins } = mirror.profile
   if (failure && hasIdentities && (audience || !hasOnlyLogins))
@@ -89,8 +107,8 @@ function checkMissingToken(
   if (failure) warn(`${failure.message}. Continuing without credentials, which ${url.host} allows.`)
   if (!hasIdentities) return
   // A script that failed to get its token leaves the variable empty.
-  if (process.env[TOKEN_VARIABLE] !== undefined)
-    continueAnonymously(mirror, warn, `${TOKEN_VARIABLE} is set, but empty`)
+  if (process.env[TOKEN_ENV_VARIABLE] !== undefined)
+    continueAnonymously(mirror, warn, `${TOKEN_ENV_VARIABLE} is set, but empty`)
   if (audience && process.env.GITHUB_ACTIONS === 'true') {
     const problem = 'The job sets an audience, but gets no OIDC token without the permission "id-token: write"'
     continueAnonymously(mirror, warn, problem, 'add the permission, or remove --audience and TERRAMIRROR_AUDIENCE')
@@ -98,8 +116,8 @@ function checkMissingToken(
 }
 
 function continueAnonymously(
-  mirror: OpenMirror,
-  warn: Warn,
+  mirror: ConnectedMirror,
+  warn: WarningCallback,
   problem: string,
   remedy = 'correct the token, or remove it',
 ): void {
@@ -108,7 +126,7 @@ function continueAnonymously(
   warn(`${problem}. Continuing as an anonymous client.`)
 }
 
-function closeAndFail(mirror: OpenMirror, message: string): never {
+function closeAndFail(mirror: ConnectedMirror, message: string): never {
   mirror[Symbol.dispose]()
   throw new MirrorError('CREDENTIALS_MISSING', message, {})
 }
@@ -116,12 +134,12 @@ function closeAndFail(mirror: OpenMirror, message: string): never {
 /** A renewal cannot add a scope. Without its claims, a login may match only a later identity, with another policy. */
 async function warnOfNewScopes(
   url: URL,
-  { connection, profile }: OpenMirror,
+  { connection, profile }: ConnectedMirror,
   { scopes }: StoredLogin,
-  warn: Warn,
+  warn: WarningCallback,
 ): Promise<void> {
   if (!profile.identityRank || scopes === undefined) return
-  const { data } = LoginSettings.safeParse(parseJsonObject(await connection.fetch(LOGIN_PATH).catch(() => '')))
+  const { data } = LoginSettings.safeParse(parseJsonObject(await connection.fetch(LOGIN_SETTINGS_PATH).catch(() => '')))
   const added = data?.scopes.find((scope) => !scopes.includes(scope))
   if (added === undefined) return
   warn(
@@ -131,34 +149,36 @@ async function warnOfNewScopes(
 
 async function openWithCredentials(
   { url, ca }: MirrorEndpoint,
-  credentials: Credentials | undefined,
-  warn: Warn,
-): Promise<OpenMirror> {
+  credentials: MirrorCredentials | undefined,
+  warn: WarningCallback,
+): Promise<ConnectedMirror> {
   const { getToken, source, identity } = credentials ?? {}
-  const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
-    source === LOGIN_SOURCE ? openWithLogin(endpoint, identity) : openConnection(new MirrorConnection(endpoint), false),
+  const mirror = await sendFirstMirrorRequest({ url, ca, getToken }, source, (endpoint) =>
+    source === LOGIN_CREDENTIALS_SOURCE
+      ? openWithLogin(endpoint, identity)
+      : openMirrorConnection(new MirrorConnection(endpoint), false),
   )
   if (mirror.profile.ignoresToken)
     continueAnonymously(mirror, warn, `The token from ${source} matches no identity or token of ${url.host}`)
-  const hasPrivateCa = (ca ?? readInstalledCa(url.hostname)) !== undefined
+  const hasPrivateCa = (ca ?? readInstalledMirrorCa(url.hostname)) !== undefined
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined, tokenSource: source }
 }
 
 /** Keeps a login that lost its `original` identity from getting a later identity's policy, or `auth.anonymous`. */
-async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefined): Promise<OpenMirror> {
+async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefined): Promise<ConnectedMirror> {
   const { url, getToken } = endpoint
-  const first = await openConnection(new MirrorConnection(endpoint), false)
+  const first = await openMirrorConnection(new MirrorConnection(endpoint), false)
   const { identity } = first.profile
   if (identity !== undefined && identity === (original ?? identity)) return first
   // A mirror that no longer offers a login may have no identities at all.
-  if (identity === undefined && !(await first.connection.fetch(LOGIN_PATH).catch(() => false))) return first
+  if (identity === undefined && !(await first.connection.fetch(LOGIN_SETTINGS_PATH).catch(() => false))) return first
   first[Symbol.dispose]()
   // A new token has the person's current groups.
   if (identity === undefined) await getToken?.(await getToken())
   const connection = new MirrorConnection(endpoint)
   // Only the mirror can tell a lost identity from a renamed one.
   connection.requiredIdentity = original
-  const second = await openConnection(connection, false)
+  const second = await openMirrorConnection(connection, false)
   if (second.profile.identity !== undefined) return second
   second[Symbol.dispose]()
   const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${url}`
@@ -166,7 +186,7 @@ async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefi
 }
 
 /** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */
-export function assertEncrypted(url: URL): void {
+export function assertSecureTokenTransport(url: URL): void {
   if (url.protocol !== 'http:' || isLoopbackUrl(url)) return
   throw new MirrorError('CONFIGURATION', `the token would be sent to ${url.host} unencrypted; use an https URL`, {})
 }
@@ -175,17 +195,17 @@ export function assertEncrypted(url: URL): void {
  * Makes the first request to a team's mirror. `source` says where the token came from, if there is one.
  * @throws what `request` throws; a failure of the mirror also says what to do about it
  */
-export async function reachMirror<T>(
+export async function sendFirstMirrorRequest<T>(
   endpoint: MirrorEndpoint,
   source: string | undefined,
   request: (endpoint: MirrorEndpoint) => Promise<T>,
 ): Promise<T> {
-  const installedCa = endpoint.ca === undefined ? readInstalledCa(endpoint.url.hostname) : undefined
+  const installedCa = endpoint.ca === undefined ? readInstalledMirrorCa(endpoint.url.hostname) : undefined
   try {
     return await request(installedCa ? { ...endpoint, ca: [installedCa] } : endpoint).catch((error: unknown) => {
       // The system's CA certificates are slow to read, and most mirrors do not need them. A reverse proxy may.
       if (endpoint.ca !== undefined || !isMirrorError(error) || !error.is('UPSTREAM_TLS')) throw error
-      return request({ ...endpoint, ca: listPublicRoots() })
+      return request({ ...endpoint, ca: listDefaultRootCas() })
     })
   } catch (error) {
     if (!isMirrorError(error) || !error.is(...MIRROR_FAILURES)) throw error
@@ -195,7 +215,7 @@ export async function reachMirror<T>(
 }
 
 /** The port for clients has other codes. With an admin token, the response is a 404 that points to the admin API. */
-export function isFromAdminPort({ fields: { detail }, message }: MirrorError<'UPSTREAM_STATUS'>): boolean {
+export function isAdminPortError({ fields: { detail }, message }: MirrorError<'UPSTREAM_STATUS'>): boolean {
   return detail === 'UNAUTHORIZED' || (detail === 'ROUTE_NOT_FOUND' && message.includes('/admin/api/v1/openapi.json'))
 }
 
@@ -208,14 +228,15 @@ function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string
   }
   if (!error.is('UPSTREAM_STATUS')) return `${error.message}. Check --mirror or TERRAMIRROR_URL`
   const { upstreamStatus } = error.fields
-  if (isFromAdminPort(error))
+  if (isAdminPortError(error))
     return "this is the mirror's admin port. Use its port for clients (listen.port, 8443 by default)"
   if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
   if (upstreamStatus >= 300 && upstreamStatus < 400) {
     return `${error.message}, a redirect. Check whether the mirror has moved, or is behind a proxy with its own sign-in page`
   }
   if (upstreamStatus !== 401) return error.message
-  if (source === LOGIN_SOURCE) return `${error.message}. The token came from ${source}\nRun: terramirror login ${url}`
+  if (source === LOGIN_CREDENTIALS_SOURCE)
+    return `${error.message}. The token came from ${source}\nRun: terramirror login ${url}`
   if (source !== undefined) return `${error.message}. The token came from ${source}`
-  return `it requires credentials. Set ${TOKEN_VARIABLE}, pass --token-file, or run "terramirror login". On GitHub Actions, give the job the permission "id-token: write"`
+  return `it requires credentials. Set ${TOKEN_ENV_VARIABLE}, pass --token-file, or run "terramirror login". On GitHub Actions, give the job the permission "id-token: write"`
 }

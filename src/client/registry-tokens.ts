@@ -1,4 +1,4 @@
-import { unlessInvalid } from '../base/errors.ts'
+import { parseOrUndefined } from '../base/errors.ts'
 import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 
 const PREFIX = 'TF_TOKEN_'
@@ -9,12 +9,12 @@ export function readRegistryTokens(env: NodeJS.ProcessEnv): Map<Hostname, string
   for (const [name, token] of Object.entries(env)) {
     if (!name.startsWith(PREFIX) || !token) continue
     const host = name.slice(PREFIX.length).replaceAll('__', '-').replaceAll('_', '.')
-    const hostname = unlessInvalid(() => parseHostname(host))
+    const hostname = parseOrUndefined(() => parseHostname(host))
     if (hostname !== undefined) tokens.set(hostname, token)
   }
   return tokens
 }
 
-export function nameTokenVariable(hostname: Hostname): string {
+export function formatTfTokenVariableName(hostname: Hostname): string {
   return PREFIX + hostname.replaceAll('-', '__').replaceAll('.', '_')
 }

@@ -3,16 +3,16 @@ import type { IncomingMessage } from 'node:http'
 import { PassThrough, pipeline, type Readable } from 'node:stream'
 
 /** What callers use of an HTTP response. */
-export type MirrorResponse = Readable & Pick<IncomingMessage, 'statusCode' | 'statusMessage' | 'headers'>
+export type MirrorResponseStream = Readable & Pick<IncomingMessage, 'statusCode' | 'statusMessage' | 'headers'>
 
 /**
  * A response whose body continues with another response if it breaks off. That one must begin with the same bytes.
  * @param repeat sends the request again, or resolves to undefined if the failure is final
  */
-export function resumeResponse(
+export function createResumableResponse(
   first: IncomingMessage,
   repeat: () => Promise<IncomingMessage | undefined>,
-): MirrorResponse {
+): MirrorResponseStream {
   let response = first
   const body = new PassThrough().once('close', () => response.destroy())
   const sent = { hash: createHash('sha256'), length: 0 }

@@ -1,20 +1,24 @@
-import { readClientSettings } from '../terraform/hcl/client-settings.ts'
+import { parseCliConfig } from '../terraform/hcl/client-settings.ts'
 import { formatHcl1 } from '../terraform/hcl/hcl1-format.ts'
 import { isBearerToken } from '../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
-import type { Credentials } from './credentials.ts'
-import { hasPipedConfiguration, readSharedCliConfiguration } from './exec/user-cli-configuration.ts'
+import type { MirrorCredentials } from './credentials.ts'
+import { isCliConfigurationPiped, readCombinedCliConfiguration } from './exec/user-cli-configuration.ts'
 import { readRegistryTokens } from './registry-tokens.ts'
 
 /**
  * The token that Terraform or OpenTofu would send to the mirror, such as from `terraform login`. Undefined for a mirror
  * below a path, because its host's token may belong to another service.
  */
-export async function findTerraformCredentials({ protocol, host, pathname }: URL): Promise<Credentials | undefined> {
+export async function findTerraformCredentials({
+  protocol,
+  host,
+  pathname,
+}: URL): Promise<MirrorCredentials | undefined> {
   if (protocol !== 'https:' || pathname !== '/') return undefined
-  const isPiped = await hasPipedConfiguration(process.env)
-  const configuration = isPiped ? [] : await readSharedCliConfiguration('terraform', process.env, () => undefined)
-  const { credentials } = readClientSettings(formatHcl1(configuration), 'terraform')
+  const isPiped = await isCliConfigurationPiped(process.env)
+  const configuration = isPiped ? [] : await readCombinedCliConfiguration('terraform', process.env, () => undefined)
+  const { credentials } = parseCliConfig(formatHcl1(configuration), 'terraform')
   const token =
     readRegistryTokens(process.env).get(host as Hostname) ??
     credentials.findLast(({ label }) => label.toLowerCase().replace(/:443$/, '') === host)?.token

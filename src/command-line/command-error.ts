@@ -14,15 +14,15 @@ export class CommandError extends Error {
   }
 }
 
-export function wrongUse(message: string): CommandError {
+export function usageError(message: string): CommandError {
   return new CommandError(message, { exitCode: 2 })
 }
 
 /** Runs a parser on an argument. @throws CommandError (usage) if the parser rejects it */
-export function parseArgument<T>(parse: () => T): T {
+export function parseOrThrowUsageError<T>(parse: () => T): T {
   try {
     return parse()
   } catch (error) {
-    throw isMirrorError(error) ? wrongUse(error.message) : error
+    throw isMirrorError(error) ? usageError(error.message) : error
   }
 }

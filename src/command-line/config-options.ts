@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
-import { type LoadOptions, loadConfig } from '../config/load.ts'
+import { type LoadConfigOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { collect } from './text-files.ts'
+import { collectRepeatedOption } from './text-files.ts'
 
-export interface ConfigOptions {
+export interface ConfigFileOptions {
   readonly config?: string
   readonly set: readonly string[]
 }
@@ -11,16 +11,16 @@ export interface ConfigOptions {
 export function addConfigOptions(command: Command): Command {
   return command
     .option('--config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')
-    .option('--set <key=value>', 'override one setting, e.g. listen.port=9443', collect, [])
+    .option('--set <key=value>', 'override one setting, e.g. listen.port=9443', collectRepeatedOption, [])
 }
 
 /**
  * Loads the configuration that the options name.
  * @throws MirrorError `CONFIGURATION`
  */
-export function loadConfigFor(
-  { config: file, set }: ConfigOptions,
-  loadOptions: Pick<LoadOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
+export function loadConfigFromOptions(
+  { config: file, set }: ConfigFileOptions,
+  loadOptions: Pick<LoadConfigOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
 ): Promise<Config> {
   return loadConfig({ file, ...loadOptions, set, cwd: process.cwd(), env: process.env })
 }

@@ -1,20 +1,20 @@
 import { posix } from 'node:path'
-import type { NotCovered } from '../admin-api/jobs.ts'
-import type { Entry, LocalDirectory } from './local-directory.ts'
+import type { UncoveredDependency } from '../admin-api/jobs.ts'
+import type { LocalDirectory, LocalDirectoryEntry } from './local-directory.ts'
 
 /** Tools keep their data and their copies of modules in these. */
 const TOOL_DIRECTORIES =
   /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-(?:cache|stack)|\.external_modules|\.cache|\.venv|node_modules)$/
 const MAX_DIRECTORIES = 100_000
 
-export interface WalkOptions {
+export interface DirectoryWalkOptions {
   readonly recursive: boolean
   /** Globs relative to the top directory. A glob without a slash matches a name at any depth. */
   readonly exclude: readonly string[]
   /** Skips further directories, by their path from the top. */
   readonly isExcluded?: (path: string) => boolean
   /** Called for each directory that could not be visited. */
-  readonly onSkipped: (skipped: NotCovered) => void
+  readonly onSkipped: (skipped: UncoveredDependency) => void
 }
 
 /**
@@ -23,11 +23,11 @@ export interface WalkOptions {
  */
 export function* walkDirectories(
   local: LocalDirectory,
-  options: WalkOptions,
-): Generator<{ readonly path: string; readonly entries: readonly Entry[] }> {
+  options: DirectoryWalkOptions,
+): Generator<{ readonly path: string; readonly entries: readonly LocalDirectoryEntry[] }> {
   const { recursive, onSkipped } = options
   const paths = new Set([''])
-  const enqueue = (file: string, { kind, isLink }: Entry): void => {
+  const enqueue = (file: string, { kind, isLink }: LocalDirectoryEntry): void => {
     if (kind === 'outside') {
       const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
       onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })
@@ -49,7 +49,11 @@ export function* walkDirectories(
   }
 }
 
-function listOrReportSkipped(local: LocalDirectory, path: string, { onSkipped }: WalkOptions): Entry[] | undefined {
+function listOrReportSkipped(
+  local: LocalDirectory,
+  path: string,
+  { onSkipped }: DirectoryWalkOptions,
+): LocalDirectoryEntry[] | undefined {
   try {
     return local.list(path)
   } catch (error) {
@@ -59,7 +63,11 @@ function listOrReportSkipped(local: LocalDirectory, path: string, { onSkipped }:
   }
 }
 
-function isIncludedDirectory(path: string, entry: Entry, { exclude, isExcluded }: WalkOptions): boolean {
+function isIncludedDirectory(
+  path: string,
+  entry: LocalDirectoryEntry,
+  { exclude, isExcluded }: DirectoryWalkOptions,
+): boolean {
   if (!entry.isDirectory || TOOL_DIRECTORIES.test(entry.name)) return false
   return !exclude.some((glob) => matches(path, glob)) && !isExcluded?.(path)
 }

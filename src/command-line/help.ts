@@ -14,7 +14,7 @@ export const HELP_LAYOUT: HelpConfiguration = {
  * Lists the commands of `program` in `--help` under the titles of `groups`, in that order. `help` joins the last group.
  * The titles are indented below a single `Commands:` line, because scripts look for the commands there.
  */
-export function groupCommands(program: Command, groups: Readonly<Record<string, readonly string[]>>): void {
+export function groupCommandsInHelp(program: Command, groups: Readonly<Record<string, readonly string[]>>): void {
   const order = Object.values(groups).flat()
   const commands = program.commands as Command[]
   commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()))

@@ -2,7 +2,7 @@
 const DUPLICATE_SIGNAL_MS = 500
 
 /** Handles Ctrl-C and SIGTERM while a job is watched. Disposal removes the handlers. */
-export class Interruption implements Disposable {
+export class InterruptHandler implements Disposable {
   readonly #onFirst: () => void
   readonly #ended = new AbortController()
   #firstAt: number | undefined

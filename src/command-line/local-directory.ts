@@ -1,9 +1,9 @@
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, sep } from 'node:path'
-import { wrongUse } from './command-error.ts'
+import { usageError } from './command-error.ts'
 
 /** An entry of a directory, after a symbolic link was followed. */
-export interface Entry {
+export interface LocalDirectoryEntry {
   readonly name: string
   /** `outside` is a link that must not be followed, and `broken` is a dangling link. */
   readonly kind: 'file' | 'directory' | 'outside' | 'broken' | 'other'
@@ -30,13 +30,13 @@ export class LocalDirectory {
       const { code } = error as NodeJS.ErrnoException
       const reason =
         code === 'ENOENT' ? 'does not exist' : code === 'ENOTDIR' ? 'is not a directory' : `cannot be read (${code})`
-      throw wrongUse(`${path} ${reason}`)
+      throw usageError(`${path} ${reason}`)
     }
     this.workTree = findWorkTree(this.top)
   }
 
   /** The entries of a directory, sorted by name. @throws the error of the file system */
-  list(directory: string): Entry[] {
+  list(directory: string): LocalDirectoryEntry[] {
     const entries = readdirSync(join(this.top, directory), { withFileTypes: true })
     return entries
       .map((entry) =>
@@ -46,7 +46,7 @@ export class LocalDirectory {
   }
 
   /** Returns undefined if the entry does not exist or cannot be examined. */
-  find(path: string): Entry | undefined {
+  find(path: string): LocalDirectoryEntry | undefined {
     try {
       const stats = lstatSync(join(this.top, path))
       return stats.isSymbolicLink() ? this.#followLink('', path) : plainEntry(path, stats)
@@ -69,7 +69,7 @@ export class LocalDirectory {
     return !isAbsolute(inside) && !inside.split(sep).some((name) => name === '..' || name === '.git')
   }
 
-  #followLink(directory: string, name: string): Entry {
+  #followLink(directory: string, name: string): LocalDirectoryEntry {
     const path = join(directory, name)
     try {
       const entry = { ...plainEntry(name, statSync(join(this.top, path))), isLink: true }
@@ -80,7 +80,7 @@ export class LocalDirectory {
   }
 }
 
-function plainEntry(name: string, type: { isFile(): boolean; isDirectory(): boolean }): Entry {
+function plainEntry(name: string, type: { isFile(): boolean; isDirectory(): boolean }): LocalDirectoryEntry {
   const isDirectory = type.isDirectory()
   return { name, kind: isDirectory ? 'directory' : type.isFile() ? 'file' : 'other', isLink: false, isDirectory }
 }

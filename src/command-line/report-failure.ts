@@ -1,15 +1,15 @@
 import { styleText } from 'node:util'
 import { isMirrorError } from '../base/errors.ts'
-import { nameSources } from '../base/runtime/source-stack.ts'
+import { applySourceMaps } from '../base/runtime/source-stack.ts'
 import { CommandError } from './command-error.ts'
-import { printable } from './terminal/printable.ts'
+import { sanitizeForTerminal } from './terminal/printable.ts'
 
 /** Prints the message of our own errors, and the stack of any other error. */
-export function reportFailure(error: unknown): void {
+export function printCommandFailure(error: unknown): void {
   const isOurs = isMirrorError(error) || error instanceof CommandError
   const lines = isOurs
-    ? printable(error.message).split('\n')
-    : [error instanceof Error ? nameSources(error.stack ?? error.message) : String(error)]
+    ? sanitizeForTerminal(error.message).split('\n')
+    : [error instanceof Error ? applySourceMaps(error.stack ?? error.message) : String(error)]
   const name = styleText('red', 'terramirror:', { stream: process.stderr })
   // A line of indented options gets no prefix, so that it can be pasted.
   process.stderr.write(lines.map((line) => (line.startsWith('  --') ? `${line}\n` : `${name} ${line}\n`)).join(''))

@@ -1,25 +1,25 @@
 import { readFile } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
-import { decodeText } from '../base/files/text-file.ts'
-import { CommandError, wrongUse } from './command-error.ts'
+import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { CommandError, usageError } from './command-error.ts'
 
-export function collect(value: string, previous: readonly string[]): readonly string[] {
+export function collectRepeatedOption(value: string, previous: readonly string[]): readonly string[] {
   return [...previous, value]
 }
 
 /** The text of a file that an option names; `-` is standard input. @throws CommandError (usage) */
 export async function readTextFile(file: string): Promise<string> {
   try {
-    return textOf(file === '-' ? await buffer(process.stdin) : await readFile(file), file)
+    return decodeTextFile(file === '-' ? await buffer(process.stdin) : await readFile(file), file)
   } catch (error) {
     if (error instanceof CommandError) throw error
-    throw wrongUse(`${file} cannot be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`)
+    throw usageError(`${file} cannot be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`)
   }
 }
 
 /** @throws CommandError (usage) if the file is not plain text, such as a web page, UTF-16 or an archive */
-export function textOf(bytes: Uint8Array, file: string): string {
-  const decoded = decodeText(bytes)
-  if ('problem' in decoded) throw wrongUse(`${file} ${decoded.problem}`)
+export function decodeTextFile(bytes: Uint8Array, file: string): string {
+  const decoded = tryDecodeTextFile(bytes)
+  if ('problem' in decoded) throw usageError(`${file} ${decoded.problem}`)
   return decoded.text
 }

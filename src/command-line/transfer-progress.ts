@@ -1,8 +1,8 @@
 import { CommandError } from './command-error.ts'
-import { Interruption } from './interruption.ts'
-import { note } from './terminal/output.ts'
-import { formatBar, formatBytes, formatPace } from './terminal/progress.ts'
-import { Rate } from './terminal/rate.ts'
+import { InterruptHandler } from './interruption.ts'
+import { printNotice } from './terminal/output.ts'
+import { formatByteProgress, formatProgressBar, formatRateAndEta } from './terminal/progress.ts'
+import { TransferRateMeter } from './terminal/rate.ts'
 
 const REDRAW_MS = 200
 const LINE_MS = 10_000
@@ -24,13 +24,13 @@ type TrackProgress = (bytes: AsyncIterable<Uint8Array>, total: number | undefine
  * a terminal, otherwise a new line every ten seconds.
  * @throws CommandError with exit code 130 after Ctrl-C, or any error from `transfer`
  */
-export async function withProgress<T>(
+export async function withTransferProgress<T>(
   { what, quiet, ifInterrupted }: TransferOptions,
   transfer: (trackProgress: TrackProgress, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const redraws = process.stderr.isTTY && process.env.TERM !== 'dumb'
   const trackProgress: TrackProgress = async function* (chunks, total) {
-    const rate = new Rate()
+    const rate = new TransferRateMeter()
     let bytes = 0
     let shownAt = performance.now()
     for await (const chunk of chunks) {
@@ -41,15 +41,15 @@ export async function withProgress<T>(
         shownAt = now
         // The headers of a tar make it a little larger than its files.
         const progress = { bytes, totalBytes: total === undefined ? null : Math.max(total, bytes) }
-        const bar = redraws && total !== undefined ? `${formatBar(bytes, total)} ` : ''
-        const line = `${what}: ${bar}${[formatBytes(progress), formatPace(progress, rate.perSecond(now))].filter(Boolean).join(', ')}`
+        const bar = redraws && total !== undefined ? `${formatProgressBar(bytes, total)} ` : ''
+        const line = `${what}: ${bar}${[formatByteProgress(progress), formatRateAndEta(progress, rate.perSecond(now))].filter(Boolean).join(', ')}`
         if (redraws) process.stderr.write(`${TO_START_OF_LINE}${line}`)
-        else note(line)
+        else printNotice(line)
       }
       yield chunk
     }
   }
-  using interrupts = new Interruption()
+  using interrupts = new InterruptHandler()
   try {
     return await transfer(trackProgress, interrupts.signal)
   } catch (cause) {

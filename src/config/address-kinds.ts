@@ -1,13 +1,13 @@
 import { isIP } from 'node:net'
 import { z } from 'zod'
 import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
-import type { HostKey } from './host-key.ts'
-import { entry, orFalse } from './value-kinds.ts'
+import type { HostParseResult } from './host-key.ts'
+import { falseAsOffSchema, nullAsEmptySchema } from './value-kinds.ts'
 
 /* The hosts, addresses and URLs of the configuration, as zod schemas. */
 
 /** A host, which is normalized. */
-export function host(read: (text: string) => HostKey) {
+export function hostSchema(read: (text: string) => HostParseResult) {
   return z
     .string()
     .transform((text, context) => {
@@ -20,8 +20,8 @@ export function host(read: (text: string) => HostKey) {
 }
 
 /** A map whose keys are hosts. Two forms of the same host are an error. */
-export function hostRecord<Value extends z.ZodType>(read: (text: string) => HostKey, value: Value) {
-  const schema = z.record(host(read), entry(value))
+export function hostMapSchema<Value extends z.ZodType>(read: (text: string) => HostParseResult, value: Value) {
+  const schema = z.record(hostSchema(read), nullAsEmptySchema(value))
   return z.preprocess((input, context) => {
     const seen = new Map<string, string>()
     for (const key of Object.keys(Object(input ?? {}))) {
@@ -37,7 +37,7 @@ export function hostRecord<Value extends z.ZodType>(read: (text: string) => Host
 }
 
 /** A name or address to listen on; an IPv6 address without its brackets. */
-export function listenHost() {
+export function listenHostSchema() {
   const error = 'expected a host name or an IP address, without a port'
   return z
     .string({ error })
@@ -47,7 +47,7 @@ export function listenHost() {
 }
 
 /** An IP address, or a network such as `10.0.0.0/8`. */
-export function network() {
+export function ipOrCidrSchema() {
   const error = 'expected an IP address, or a network such as 10.0.0.0/8'
   const isNetwork = (text: string): boolean => {
     const [, address = '', bits = '0'] = /^([^/%]+)(?:\/(\d{1,3}))?$/.exec(text) ?? []
@@ -57,7 +57,7 @@ export function network() {
 }
 
 /** A name or address that a certificate can carry. */
-export function certificateName() {
+export function certificateNameSchema() {
   const error = 'expected a host name, *.domain or an IP address'
   return z
     .string({ error })
@@ -75,7 +75,7 @@ function isLookupName(text: string): boolean {
 }
 
 /** Where to connect: a name or address, and a port. */
-export function hostAndPort() {
+export function hostAndPortSchema() {
   const error = "expected 'host:port'"
   return z
     .string({ error })
@@ -91,7 +91,7 @@ export function hostAndPort() {
 }
 
 /** A URL that others are resolved against: it gets the slash at its end that RFC 3986 resolution needs. */
-export function baseUrl(schemes: readonly string[]) {
+export function baseUrlSchema(schemes: readonly string[]) {
   const error = `expected an absolute ${schemes.map((scheme) => scheme.slice(0, -1)).join(' or ')} URL`
   return z
     .string({ error })
@@ -112,15 +112,15 @@ export function baseUrl(schemes: readonly string[]) {
 }
 
 /** The address of the mirror itself, without the `providers/` of its network mirror. */
-export function mirrorUrl() {
+export function mirrorUrlSchema() {
   const error = 'it ends with providers/, which is appended automatically; give the address of the mirror itself'
-  return baseUrl(['https:']).refine((url) => !isNetworkMirrorUrl(url), { error })
+  return baseUrlSchema(['https:']).refine((url) => !isNetworkMirrorUrl(url), { error })
 }
 
 /** `off` overrides a proxy from the environment. */
-export function proxy() {
+export function proxySettingSchema() {
   const error = 'expected an http or https URL, with user and password if the proxy requires them, or off'
-  return orFalse(z.string({ error }).refine((text) => text === 'off' || isProxyUrl(text), { error })).meta({
+  return falseAsOffSchema(z.string({ error }).refine((text) => text === 'off' || isProxyUrl(text), { error })).meta({
     kind: 'URL or `off`',
   })
 }
@@ -138,11 +138,11 @@ export function isProxyUrl(text: string): boolean {
 }
 
 /** Where this machine reaches its own listener. `::` also accepts IPv4, and many containers have no `::1`. */
-export function localAddress(listenHost: string): string {
+export function toLocalConnectAddress(listenHost: string): string {
   return listenHost === '0.0.0.0' || listenHost === '::' ? '127.0.0.1' : listenHost
 }
 
 /** The `host` for `server.listen`. Without one, Node.js listens on `::`, or on `0.0.0.0` if the kernel has no IPv6. */
-export function bindAddress(listenHost: string): string | undefined {
+export function toBindAddress(listenHost: string): string | undefined {
   return listenHost === '::' ? undefined : listenHost
 }

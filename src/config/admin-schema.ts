@@ -1,22 +1,29 @@
 import { z } from 'zod'
 import { isLoopback } from '../base/net/loopback.ts'
 import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
-import { listenHost } from './address-kinds.ts'
-import { expiry, tokenDigest, tokenName } from './token-schema.ts'
-import { choice, entry, orFalse, type Path, token, wholeNumber } from './value-kinds.ts'
+import { listenHostSchema } from './address-kinds.ts'
+import { tokenDigestSchema, tokenExpirySchema, tokenNameSchema } from './token-schema.ts'
+import {
+  bearerTokenSchema,
+  enumSettingSchema,
+  type FilePathSchema,
+  falseAsOffSchema,
+  integerSettingSchema,
+  nullAsEmptySchema,
+} from './value-kinds.ts'
 
 const DEFAULT_PORT = 8444
 const WRONG_ADDRESSES = 'the role publish needs a list of addresses, and no other role takes one'
 
 /** The admin API's address and tokens, or `off`. */
-export function admin(path: Path) {
+export function adminSectionSchema(path: FilePathSchema) {
   const on = z.strictObject({
-    listen: entry(listen(path))
+    listen: nullAsEmptySchema(listen(path))
       .prefault({})
       .describe(
         'Where the admin API listens: a host and port, or a Unix socket. It uses the certificate of `listen.tls`.',
       ),
-    token: token().exactOptional().meta({
+    token: bearerTokenSchema().exactOptional().meta({
       description:
         'The main bearer token, which has full access. Default: the environment variable `TERRAMIRROR_ADMIN_TOKEN`, or a token created in `stateDir/admin-token` at the first start.',
       example: `\${file:./admin-token}`,
@@ -25,7 +32,9 @@ export function admin(path: Path) {
       .exactOptional()
       .describe('Named operators, each with a token and a role. `terramirror token NAME --role ROLE` creates one.'),
   })
-  return entry(orFalse(z.union([z.literal('off'), on], { error: 'expected off or { listen: …, token: TOKEN }' })))
+  return nullAsEmptySchema(
+    falseAsOffSchema(z.union([z.literal('off'), on], { error: 'expected off or { listen: …, token: TOKEN }' })),
+  )
     .prefault({})
     .describe('The admin API, which has its own listener. `admin: off` disables it.')
 }
@@ -34,7 +43,7 @@ export function admin(path: Path) {
 export const OPERATOR_ROLES = ['metrics', 'read', 'write', 'publish'] as const
 
 /** The addresses that the role `publish` may publish. The host is required, as no public registry is a valid target. */
-export function publishPattern() {
+export function publishPatternSchema() {
   return z.string().transform((text, context) => {
     const { length } = text.split('/')
     const pattern = length < 3 ? undefined : parseAddressPattern(text, length === 3 ? 'provider' : 'module')
@@ -46,9 +55,12 @@ export function publishPattern() {
 }
 
 /** The role of everyone who matches an identity. */
-export function adminRole() {
+export function adminRoleSchema() {
   return z
-    .strictObject({ role: choice(OPERATOR_ROLES), addresses: z.array(publishPattern()).exactOptional() })
+    .strictObject({
+      role: enumSettingSchema(OPERATOR_ROLES),
+      addresses: z.array(publishPatternSchema()).exactOptional(),
+    })
     .refine(hasRightAddresses, { error: WRONG_ADDRESSES })
 }
 
@@ -56,35 +68,35 @@ function hasRightAddresses({ role, addresses }: { role: string; addresses?: read
   return role === 'publish' ? Boolean(addresses?.length) : addresses === undefined
 }
 
-export function operatorName() {
-  return tokenName().refine((name) => !/^admin[.-]token$/.test(name), {
+export function operatorNameSchema() {
+  return tokenNameSchema().refine((name) => !/^admin[.-]token$/.test(name), {
     error: 'the audit log uses this name for the main token; choose another',
   })
 }
 
 function operatorsSchema() {
   const operator = z.strictObject({
-    sha256: tokenDigest().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
-    role: choice(OPERATOR_ROLES).meta({
+    sha256: tokenDigestSchema().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
+    role: enumSettingSchema(OPERATOR_ROLES).meta({
       description:
         '`metrics` can only scrape `/metrics`; `read` can read and export; `write` can do everything; `publish` can only [publish](in-house.md#publish-from-ci) its `addresses`.',
       example: 'read',
     }),
     addresses: z
-      .array(publishPattern())
+      .array(publishPatternSchema())
       .exactOptional()
       .meta({
         kind: 'list of patterns',
         description: 'Required with the role `publish`: the providers and modules that it may publish.',
         example: ['tf.acme.example/team/*', 'tf.acme.example/team/*/*'],
       }),
-    expires: expiry().exactOptional().meta({
+    expires: tokenExpirySchema().exactOptional().meta({
       description: 'When the token stops working. A date includes that day, in UTC. Default: never.',
       example: '2027-06-30',
     }),
   })
-  return entry(
-    z.record(operatorName(), operator).superRefine((named, context) => {
+  return nullAsEmptySchema(
+    z.record(operatorNameSchema(), operator).superRefine((named, context) => {
       for (const [name, { sha256, role, addresses }] of Object.entries(named)) {
         if (!hasRightAddresses({ role, addresses }))
           context.addIssue({ code: 'custom', path: [name], message: WRONG_ADDRESSES })
@@ -96,12 +108,12 @@ function operatorsSchema() {
   )
 }
 
-function listen(path: Path) {
+function listen(path: FilePathSchema) {
   const tcp = z.strictObject({
-    host: listenHost()
+    host: listenHostSchema()
       .prefault('127.0.0.1')
       .describe('Address or name to listen on. With `listen.tls: off` it must be a loopback address.'),
-    port: wholeNumber(0, 65_535).exactOptional().meta({
+    port: integerSettingSchema(0, 65_535).exactOptional().meta({
       description: 'Port to listen on; `0` picks a free port. Default: `8444`, and `0` where `listen.port` is `0`.',
       example: 9444,
     }),
@@ -116,15 +128,15 @@ function listen(path: Path) {
   return z.union([tcp, unix], { error: 'expected { host: HOST, port: PORT } or { socket: PATH }' })
 }
 
-type Settings = z.output<ReturnType<typeof admin>>
+type Settings = z.output<ReturnType<typeof adminSectionSchema>>
 
 /** Where the admin API listens: a host and a port, or a Unix socket. */
-export type AdminAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
+export type AdminListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
 export type AdminConfig =
   | 'off'
   | {
-      readonly listen: AdminAddress
+      readonly listen: AdminListenAddress
       readonly token?: string
       readonly tokens?: z.output<ReturnType<typeof operatorsSchema>>
     }
@@ -137,7 +149,7 @@ interface PublicListener {
 }
 
 /** Fills in the defaults that depend on the public listener, and reports conflicts with it. */
-export function completeAdmin(
+export function resolveAdminConfig(
   settings: Settings,
   publicListener: PublicListener,
   report: (path: readonly string[], message: string) => void,

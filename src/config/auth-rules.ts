@@ -1,10 +1,10 @@
 import { isLoopback } from '../base/net/loopback.ts'
-import { coversGlob } from '../terraform/protocol/glob.ts'
+import { isGlobSuperset } from '../terraform/protocol/glob.ts'
 import { type AuthConfig, type IdentityConfig, isHttpsUrl } from './auth-schema.ts'
-import type { KeyPath, Report } from './schema-path.ts'
+import type { ReportConfigProblem, SettingPath } from './schema-path.ts'
 
 /** The settings that `auth` must be consistent with. */
-export interface AuthSurroundings {
+export interface AuthRelatedSettings {
   readonly auth?: AuthConfig | undefined
   readonly policies: Readonly<Record<string, unknown>>
   readonly listen: { readonly host: string; readonly tls: unknown; readonly trustedProxies: readonly string[] }
@@ -12,12 +12,20 @@ export interface AuthSurroundings {
 
 const LITERAL = /^[^*]+$/
 const LITERAL_OWNER = /^[^*/]+(?:\/|$)/
-export const GITHUB = 'https://token.actions.githubusercontent.com'
+export const GITHUB_ACTIONS_ISSUER = 'https://token.actions.githubusercontent.com'
 const GOOGLE_ISSUER = 'https://accounts.google.com'
 
 /** Claims that every token of these issuers has. GitLab is omitted, because its user and job tokens differ. */
 const ALWAYS_ISSUED: Readonly<Record<string, readonly string[]>> = {
-  [GITHUB]: ['repository', 'repository_id', 'repository_owner', 'repository_owner_id', 'actor', 'actor_id', 'ref'],
+  [GITHUB_ACTIONS_ISSUER]: [
+    'repository',
+    'repository_id',
+    'repository_owner',
+    'repository_owner_id',
+    'actor',
+    'actor_id',
+    'ref',
+  ],
 }
 
 /** With `strictAccess`, a token that lacks such a claim is rejected, so it cannot move on to a later identity. */
@@ -27,7 +35,7 @@ export function isMandatoryClaim(issuer: string, name: string): boolean {
 
 /** Issuers that give anybody a token for any audience, each with the claims that can tie a token to one owner. */
 const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>> = {
-  [GITHUB]: {
+  [GITHUB_ACTIONS_ISSUER]: {
     repository_owner_id: LITERAL,
     repository_owner: LITERAL,
     repository_id: LITERAL,
@@ -60,14 +68,14 @@ const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>>
 }
 
 /** Reports what is unsafe or contradictory in `auth`, given the rest of the configuration. */
-export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: Report): void {
+export function validateAuthConfig({ auth, policies, listen }: AuthRelatedSettings, report: ReportConfigProblem): void {
   if (Object.hasOwn(policies, 'refuse')) report(['policies', 'refuse'], 'auth.anonymous reserves this name; rename it')
   if (auth === undefined) return
   if (listen.tls === 'off' && !isLoopback(listen.host) && listen.trustedProxies.length === 0) {
     const remedy = 'turn TLS on, listen on 127.0.0.1, or name the proxy that terminates TLS in listen.trustedProxies'
     report(['auth'], `listen.tls is off, so tokens would be sent unencrypted; ${remedy}`)
   }
-  const checkPolicy = (path: KeyPath, name: string | undefined): void => {
+  const checkPolicy = (path: SettingPath, name: string | undefined): void => {
     if (name === undefined || Object.hasOwn(policies, name)) return
     const known = Object.keys(policies).join(', ') || 'there is none yet'
     report(['auth', ...path], `expected the name of a policy under "policies" (${known})`)
@@ -101,7 +109,8 @@ export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: 
     if (names.has(identity.name)) report([...path, 'name'], 'a token or another identity has this name; rename one')
     names.add(identity.name)
     checkKeySource(identity, (key, message) => report([...path, key], message))
-    if (!isTolerated(identity, auth)) checkOwner(identity, (message) => report([...path, 'claims'], message))
+    if (!isTolerated(identity, auth))
+      checkIdentityRestrictsOwner(identity, (message) => report([...path, 'claims'], message))
     checkRole(identity, auth.identities.slice(0, index), (message) => report([...path, 'admin'], message))
   }
 }
@@ -121,21 +130,21 @@ function checkRole(
       'any GitLab CI job that a member starts, in any project, would get this role; add auth_time: "*" to "claims"',
     )
   }
-  const wider = earlier.find((other) => coversIdentity(other, identity))
+  const wider = earlier.find((other) => identitySubsumes(other, identity))
   if (wider) report(`no token gets this role, because the identity ${wider.name} matches first; move this one above it`)
 }
 
 /** True if a token that matches `narrow` certainly has the issuer, audience and claims of `wide`. */
-export function coversIdentity(wide: IdentityConfig, narrow: IdentityConfig): boolean {
+export function identitySubsumes(wide: IdentityConfig, narrow: IdentityConfig): boolean {
   return (
     wide.issuer === narrow.issuer &&
     wide.audience === narrow.audience &&
-    Object.entries(wide.claims).every(([name, pattern]) => coversGlob(pattern, narrow.claims[name]))
+    Object.entries(wide.claims).every(([name, pattern]) => isGlobSuperset(pattern, narrow.claims[name]))
   )
 }
 
 /** Identifies where an identity's signing keys come from. Identities with the same source share the keys. */
-export function sourceOf({ issuer, keys, keysUrl, address }: IdentityConfig): string {
+export function getIdentityKeySource({ issuer, keys, keysUrl, address }: IdentityConfig): string {
   return JSON.stringify([issuer, keys ?? [keysUrl, address]])
 }
 
@@ -166,7 +175,10 @@ function normalizeIssuer(issuer: string): string {
 }
 
 /** Reports an identity that anyone can match. */
-export function checkOwner({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
+export function checkIdentityRestrictsOwner(
+  { issuer, claims }: IdentityConfig,
+  report: (message: string) => void,
+): void {
   const owners = PUBLIC_ISSUERS[normalizeIssuer(issuer)]
   if (owners === undefined || Object.entries(owners).some(([claim, form]) => form.test(claims[claim] ?? ''))) return
   const names = Object.keys(owners).join(', ') + ('hd' in owners ? '; for example, add `hd: example.com`' : '')

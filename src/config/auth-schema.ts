@@ -1,11 +1,19 @@
 import { z } from 'zod'
-import { hostAndPort } from './address-kinds.ts'
-import { adminRole } from './admin-schema.ts'
-import { expiry, tokenDigest, tokenName } from './token-schema.ts'
-import { entry, filled, flag, type Path, time, token, wholeNumber } from './value-kinds.ts'
+import { hostAndPortSchema } from './address-kinds.ts'
+import { adminRoleSchema } from './admin-schema.ts'
+import { tokenDigestSchema, tokenExpirySchema, tokenNameSchema } from './token-schema.ts'
+import {
+  bearerTokenSchema,
+  booleanSettingSchema,
+  durationSettingSchema,
+  type FilePathSchema,
+  integerSettingSchema,
+  nonNullSchema,
+  nullAsEmptySchema,
+} from './value-kinds.ts'
 
 /** Which clients may use the mirror. */
-export type AuthConfig = z.output<ReturnType<typeof auth>>
+export type AuthConfig = z.output<ReturnType<typeof authSectionSchema>>
 
 /** One kind of JWT that is accepted. */
 export type IdentityConfig = AuthConfig['identities'][number]
@@ -14,13 +22,13 @@ export type IdentityConfig = AuthConfig['identities'][number]
 export type LoginConfig = NonNullable<AuthConfig['login']>
 
 /** The schema of the section `auth`. `auth-rules.ts` checks what depends on other keys. */
-export function auth(path: Path) {
+export function authSectionSchema(path: FilePathSchema) {
   const key = z.string().min(32, { error: 'expected at least 32 characters; `terramirror token --key` prints a key' })
   return z.strictObject({
-    anonymous: tokenName()
+    anonymous: tokenNameSchema()
       .prefault('refuse')
       .describe('`refuse` denies clients without known credentials. Or name the policy that applies to them.'),
-    tokens: entry(z.record(tokenName(), staticToken()))
+    tokens: nullAsEmptySchema(z.record(tokenNameSchema(), staticToken()))
       .prefault({})
       .describe('Tokens by name. `terramirror token NAME` creates one.'),
     identities: z
@@ -34,7 +42,7 @@ export function auth(path: Path) {
     login: login()
       .exactOptional()
       .describe('Lets people [sign in](company-setup.md#4-let-people-sign-in) at your OIDC provider.'),
-    linksValidFor: time(1_000, 7 * 86_400_000)
+    linksValidFor: durationSettingSchema(1_000, 7 * 86_400_000)
       .prefault('1h')
       .describe('How long the signed links in metadata responses are valid.'),
     linkKey: z
@@ -50,9 +58,9 @@ export function auth(path: Path) {
 }
 
 function login() {
-  const port = wholeNumber(1024, 65_534)
+  const port = integerSettingSchema(1024, 65_534)
   return z.strictObject({
-    identity: tokenName().meta({
+    identity: tokenNameSchema().meta({
       description: 'The name of the entry in `auth.identities` that verifies the tokens of people who sign in.',
       example: 'staff',
     }),
@@ -81,7 +89,7 @@ function login() {
         kind: '`[first, last]`',
         description: 'The ports that clients may use for the redirect to `http://localhost:PORT/login`.',
       }),
-    browser: entry(browserClient())
+    browser: nullAsEmptySchema(browserClient())
       .exactOptional()
       .describe(
         'Lets people [sign in to the catalog and the console](access.md#sign-in-with-a-browser) at the same provider.',
@@ -99,7 +107,7 @@ function browserClient() {
         description: 'The ID of a separate web client at the provider. Default: `auth.login.clientId`.',
         example: 'terramirror-web',
       }),
-    clientSecret: token().exactOptional().meta({
+    clientSecret: bearerTokenSchema().exactOptional().meta({
       description: 'The secret of that client, if it has one. The mirror sends it only to the provider.',
       example: `\${env:OIDC_CLIENT_SECRET}`,
     }),
@@ -108,36 +116,38 @@ function browserClient() {
 
 function staticToken() {
   return z.strictObject({
-    sha256: tokenDigest().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
-    policy: tokenName()
+    sha256: tokenDigestSchema().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
+    policy: tokenNameSchema()
       .exactOptional()
       .meta({ description: 'One of `policies`. Default: only the global policy applies.', example: 'payments' }),
-    expires: expiry()
+    expires: tokenExpirySchema()
       .exactOptional()
       .meta({ description: 'When the token stops working. A date includes that day, in UTC.', example: '2027-06-30' }),
-    revoked: flag().prefault(false).describe('Rejects the token, and tells the client that it was revoked.'),
-    inPath: flag().prefault(false).describe('Also accepts the token in the URL, as `/t/TOKEN/`.'),
+    revoked: booleanSettingSchema()
+      .prefault(false)
+      .describe('Rejects the token, and tells the client that it was revoked.'),
+    inPath: booleanSettingSchema().prefault(false).describe('Also accepts the token in the URL, as `/t/TOKEN/`.'),
   })
 }
 
-function identity(path: Path) {
+function identity(path: FilePathSchema) {
   const claim = z.union([z.string().min(1), z.int(), z.boolean()], {
     error: 'expected a string such as "acme/*"; name a nested claim by its path, such as realm_access.roles',
   })
   return z.strictObject({
-    name: tokenName(),
+    name: tokenNameSchema(),
     issuer: z.string().min(1, { error: 'expected the "iss" claim of the tokens' }),
     audience: z.string().min(1, { error: 'expected the "aud" claim of the tokens, such as the URL of this mirror' }),
-    claims: filled(z.record(z.string(), claim.transform(String)), 'the claims that must match').prefault({}),
-    policy: tokenName().exactOptional(),
-    admin: adminRole().exactOptional(),
-    leeway: time(0, 86_400_000).prefault('60s'),
+    claims: nonNullSchema(z.record(z.string(), claim.transform(String)), 'the claims that must match').prefault({}),
+    policy: tokenNameSchema().exactOptional(),
+    admin: adminRoleSchema().exactOptional(),
+    leeway: durationSettingSchema(0, 86_400_000).prefault('60s'),
     keys: path.exactOptional(),
     keysUrl: z.string().refine(isHttpsUrl, { error: 'expected the https URL of a JSON Web Key Set' }).exactOptional(),
     caFile: path.exactOptional(),
     tokenFile: path.exactOptional(),
-    address: hostAndPort().exactOptional(),
-    allowPrivateAddresses: flag().prefault(false),
+    address: hostAndPortSchema().exactOptional(),
+    allowPrivateAddresses: booleanSettingSchema().prefault(false),
   })
 }
 

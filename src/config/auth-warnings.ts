@@ -1,10 +1,16 @@
 import { matchesGlob } from '../terraform/protocol/glob.ts'
-import { checkOwner, coversIdentity, GITHUB, isMandatoryClaim, sourceOf } from './auth-rules.ts'
+import {
+  checkIdentityRestrictsOwner,
+  GITHUB_ACTIONS_ISSUER,
+  getIdentityKeySource,
+  identitySubsumes,
+  isMandatoryClaim,
+} from './auth-rules.ts'
 import type { AuthConfig, IdentityConfig } from './auth-schema.ts'
-import { allowsNoType, coversPatterns, coversPolicy } from './policy-comparison.ts'
+import { isDenyAllPolicy, isPatternListSuperset, isPolicySuperset } from './policy-comparison.ts'
 import type { PolicyRules } from './policy-schema.ts'
 import type { Config } from './schema.ts'
-import type { Report } from './schema-path.ts'
+import type { ReportConfigProblem } from './schema-path.ts'
 
 /** Any other claim may be a list, which can match two different values. */
 const SINGLE_VALUED =
@@ -16,14 +22,14 @@ const ENTRA_ID = /^https:\/\/(?:login\.microsoftonline|sts\.windows)\./
 type GetPolicy = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
 
 /** Reports tokens and identities that are valid, but probably give other access than was meant. */
-export function reviewAuth({ auth, policies, strictAccess }: Config, report: Report): void {
+export function reportAuthWarnings({ auth, policies, strictAccess }: Config, report: ReportConfigProblem): void {
   if (auth === undefined) return
   const getPolicy: GetPolicy = ({ policy }) => (policy === undefined ? undefined : policies[policy])
   reviewMissingPolicies(auth, getPolicy, report)
   if (!strictAccess) reviewAnonymous(auth, getPolicy, report)
   for (const [index, identity] of auth.identities.entries()) {
     const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
-    checkOwner(identity, reportClaims)
+    checkIdentityRestrictsOwner(identity, reportClaims)
     reviewGitHubSubject(identity, reportClaims)
     const unreached = findUnreachedBlock(identity, auth.identities, getPolicy)
     if (unreached !== undefined) report(['auth', 'identities', index], unreached)
@@ -31,10 +37,10 @@ export function reviewAuth({ auth, policies, strictAccess }: Config, report: Rep
       .slice(0, index)
       .filter((other) => mayShareTokens(other, identity))
       .filter(
-        (other) => !coversPolicy(getPolicy(other), getPolicy(identity)) || !coversRole(other.admin, identity.admin),
+        (other) => !isPolicySuperset(getPolicy(other), getPolicy(identity)) || !coversRole(other.admin, identity.admin),
       )
     reviewMissingClaims(identity, stricter, reportClaims)
-    const other = stricter.find((each) => sourceOf(each) !== sourceOf(identity))
+    const other = stricter.find((each) => getIdentityKeySource(each) !== getIdentityKeySource(identity))
     if (other) report(['auth', 'identities', index], explainMixedSources(other, identity))
   }
 }
@@ -47,15 +53,19 @@ function explainMixedSources(stricter: IdentityConfig, later: IdentityConfig): s
 }
 
 /** With `strictAccess`, a token of a configured issuer is never anonymous. */
-function reviewAnonymous({ anonymous, identities }: AuthConfig, getPolicy: GetPolicy, report: Report): void {
+function reviewAnonymous(
+  { anonymous, identities }: AuthConfig,
+  getPolicy: GetPolicy,
+  report: ReportConfigProblem,
+): void {
   if (anonymous === 'refuse') return
   const leadsToAnonymous = (identity: IdentityConfig, claim: string): boolean => {
     const { [claim]: _, ...rest } = identity.claims
     const lacking = { ...identity, claims: { sub: '*', ...rest } }
-    return !isMandatoryClaim(identity.issuer, claim) && !identities.some((other) => coversIdentity(other, lacking))
+    return !isMandatoryClaim(identity.issuer, claim) && !identities.some((other) => identitySubsumes(other, lacking))
   }
   const [first] = identities
-    .filter((each) => !coversPolicy(getPolicy(each), getPolicy({ policy: anonymous })))
+    .filter((each) => !isPolicySuperset(getPolicy(each), getPolicy({ policy: anonymous })))
     .flatMap((each) =>
       Object.keys(each.claims)
         .filter((claim) => leadsToAnonymous(each, claim))
@@ -76,12 +86,12 @@ function findUnreachedBlock(
 ): string | undefined {
   const isBlock = (identity: IdentityConfig): boolean => {
     const rules = getPolicy(identity)
-    return rules !== undefined && allowsNoType(rules) && identity.admin === undefined
+    return rules !== undefined && isDenyAllPolicy(rules) && identity.admin === undefined
   }
   const others = all.filter((each) => !isBlock(each))
   if (!isBlock(block) || !namesOneHolder(block) || others.length === 0) return undefined
   // An earlier identity for the same holder is a deliberate exception.
-  const isBefore = (other: IdentityConfig) => all.indexOf(other) < all.indexOf(block) && !coversIdentity(block, other)
+  const isBefore = (other: IdentityConfig) => all.indexOf(other) < all.indexOf(block) && !identitySubsumes(block, other)
   const first = others.find((other) => isBefore(other) && mayShareTokens(other, block))
   if (first) return `${block.name} does not block a token that matches ${first.name} first; move it above ${first.name}`
   if (!others.some(({ issuer, audience }) => issuer === block.issuer && audience === block.audience))
@@ -103,13 +113,13 @@ function namesOneHolder({ claims }: IdentityConfig): boolean {
 /** Entra ID gives a person another `sub` for each audience. */
 function repeatsBlock(other: IdentityConfig, block: IdentityConfig): boolean {
   const sub = ENTRA_ID.test(block.issuer) && block.claims.sub && other.claims.sub
-  return coversIdentity(other, { ...block, claims: { ...block.claims, ...(sub && { sub }) } })
+  return identitySubsumes(other, { ...block, claims: { ...block.claims, ...(sub && { sub }) } })
 }
 
 /** One issuer name may cover several clusters, or both jobs and people. They differ in their keys or claims. */
 function servesHolder(other: IdentityConfig, block: IdentityConfig, overridden: readonly IdentityConfig[]): boolean {
   const isAlike = (known: IdentityConfig): boolean =>
-    sourceOf(other) === sourceOf(known) &&
+    getIdentityKeySource(other) === getIdentityKeySource(known) &&
     mayShareTokens(other, known) &&
     Object.keys(other.claims).every((name) => name in known.claims || name in block.claims)
   return !namesOneHolder(other) && mayShareTokens(other, block) && overridden.some(isAlike)
@@ -118,17 +128,21 @@ function servesHolder(other: IdentityConfig, block: IdentityConfig, overridden: 
 /** A pattern for one repository is left alone, because that repository has only one form of `sub`. */
 function reviewGitHubSubject({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
   const [, owner, rest] = /^repo:([^*/@]+)\/([^:]*\*(?::.*)?)$/.exec(claims.sub ?? '') ?? []
-  if (issuer !== GITHUB || owner === undefined) return
+  if (issuer !== GITHUB_ACTIONS_ISSUER || owner === undefined) return
   report(
     `"sub" misses new and renamed repositories, for which GitHub writes repo:${owner}@ID/NAME@ID; replace it with \`repository_owner: "${owner}", sub: "repo:*/${rest}"\``,
   )
 }
 
-function reviewMissingPolicies({ tokens, identities }: AuthConfig, getPolicy: GetPolicy, report: Report): void {
+function reviewMissingPolicies(
+  { tokens, identities }: AuthConfig,
+  getPolicy: GetPolicy,
+  report: ReportConfigProblem,
+): void {
   // A policy that only blocks does not count, so that blocking someone never needs changes to other entries.
   const isLimited = (caller: Parameters<GetPolicy>[0]): boolean => {
     const rules = getPolicy(caller)
-    return rules !== undefined && !allowsNoType(rules)
+    return rules !== undefined && !isDenyAllPolicy(rules)
   }
   const callers = [
     ...Object.entries(tokens)
@@ -137,7 +151,7 @@ function reviewMissingPolicies({ tokens, identities }: AuthConfig, getPolicy: Ge
     ...identities.map((identity, index) => ({
       ...identity,
       path: ['identities', index],
-      wider: identities.find((other) => isLimited(other) && coversIdentity(other, identity)),
+      wider: identities.find((other) => isLimited(other) && identitySubsumes(other, identity)),
     })),
   ]
   const limited = callers.find(isLimited)
@@ -191,5 +205,5 @@ function startsAlike(...patterns: [string, string]): boolean {
 function coversRole(wide: IdentityConfig['admin'], narrow: IdentityConfig['admin']): boolean {
   if (narrow === undefined || wide?.role === 'write' || (wide?.role === 'read' && narrow.role === 'metrics'))
     return true
-  return wide?.role === narrow.role && coversPatterns(wide.addresses ?? [], narrow.addresses ?? [])
+  return wide?.role === narrow.role && isPatternListSuperset(wide.addresses ?? [], narrow.addresses ?? [])
 }

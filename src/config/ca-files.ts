@@ -1,38 +1,44 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 import type { Config, OriginConfig } from './schema.ts'
-import { formatKeyPath, type KeyPath } from './schema-path.ts'
+import { formatSettingPath, type SettingPath } from './schema-path.ts'
 
 /**
  * The trusted certificates for origins and hosts, by file path.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readCaFiles(config: Config): Promise<ReadonlyMap<string, string>> {
+export async function readConfiguredCaFiles(config: Config): Promise<ReadonlyMap<string, string>> {
   const pem = new Map<string, string>()
   for (const { path, caFile } of listCaFiles(config)) {
-    if (!pem.has(caFile)) pem.set(caFile, await readPem(caFile, formatKeyPath([...path, 'caFile'])))
+    if (!pem.has(caFile)) pem.set(caFile, await readPemCertificateFile(caFile, formatSettingPath([...path, 'caFile'])))
   }
   return pem
 }
 
 /** The CA files that the configuration names, each with the path of its section. */
-function listCaFiles({ upstream, parent, origins, programs = {}, hosts }: Config): { path: KeyPath; caFile: string }[] {
-  const sections: [KeyPath, { caFile?: string }][] = [
+function listCaFiles({
+  upstream,
+  parent,
+  origins,
+  programs = {},
+  hosts,
+}: Config): { path: SettingPath; caFile: string }[] {
+  const sections: [SettingPath, { caFile?: string }][] = [
     [['upstream'], upstream],
     [['parent'], parent ?? {}],
-    ...Object.entries(origins).map(([host, origin]): [KeyPath, OriginConfig] => [['origins', host], origin]),
-    ...Object.entries(programs).map(([name, site]): [KeyPath, typeof site] => [['programs', name], site]),
-    ...Object.entries(hosts).map(([host, known]): [KeyPath, typeof known] => [['hosts', host], known]),
+    ...Object.entries(origins).map(([host, origin]): [SettingPath, OriginConfig] => [['origins', host], origin]),
+    ...Object.entries(programs).map(([name, site]): [SettingPath, typeof site] => [['programs', name], site]),
+    ...Object.entries(hosts).map(([host, known]): [SettingPath, typeof known] => [['hosts', host], known]),
   ]
   return sections.flatMap(([path, { caFile }]) => (caFile === undefined ? [] : [{ path, caFile }]))
 }
 
 /** Reads certificates. `key` is the configuration key that names the file. @throws MirrorError `CONFIGURATION` */
-export async function readPem(file: string, key: string): Promise<string> {
+export async function readPemCertificateFile(file: string, key: string): Promise<string> {
   const text = await readFile(file, 'utf8').catch((error: unknown) => {
-    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${errnoOf(error)})`, { key }, error)
+    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${getErrnoCode(error)})`, { key }, error)
   })
   if (text.includes('-----BEGIN CERTIFICATE-----')) return text
   throw new MirrorError('CONFIGURATION', `${key}: ${file} contains no PEM certificate`, { key })
@@ -42,8 +48,8 @@ export async function readPem(file: string, key: string): Promise<string> {
  * The CA that the mirror has created. Other users cannot open `stateDir`, so they read the copy.
  * @throws plain system errors
  */
-export function readOwnCa({ stateDir, dataDir }: Pick<Config, 'stateDir' | 'dataDir'>): Promise<string> {
+export function readMirrorPrivateCa({ stateDir, dataDir }: Pick<Config, 'stateDir' | 'dataDir'>): Promise<string> {
   return readFile(join(stateDir, 'tls', 'ca.pem'), 'utf8').catch((error: unknown) =>
-    errnoOf(error) === 'EACCES' ? readFile(join(dataDir, 'trust', 'ca.pem'), 'utf8') : Promise.reject(error),
+    getErrnoCode(error) === 'EACCES' ? readFile(join(dataDir, 'trust', 'ca.pem'), 'utf8') : Promise.reject(error),
   )
 }

@@ -1,13 +1,13 @@
 import { isMap, isNode, isPair, isScalar, isSeq, LineCounter, type Node, parseDocument } from 'yaml'
 import { MirrorError } from '../base/errors.ts'
-import type { KeyPath } from './schema-path.ts'
+import type { SettingPath } from './schema-path.ts'
 
 /** A parsed configuration file, with the positions of its keys. */
 export interface ConfigDocument {
   /** Maps, lists and scalars. An empty file is an empty map. */
   readonly settings: unknown
   /** The position of the key, or of its nearest ancestor in the file: `config.yaml:3:5`. */
-  locate(path: KeyPath): string
+  locate(path: SettingPath): string
 }
 
 /**
@@ -72,7 +72,7 @@ function toJs(document: YamlDocument, name: string): unknown {
   }
 }
 
-function findOffset(document: YamlDocument, path: KeyPath): number {
+function findOffset(document: YamlDocument, path: SettingPath): number {
   let node: unknown = document.contents
   let offset = isNode(node) ? startOf(node) : 0
   for (const key of path) {

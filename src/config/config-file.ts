@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseConfigDocument } from './config-document.ts'
 import { findNearestWord } from './nearest-word.ts'
-import { createSections } from './schema.ts'
+import { createConfigSectionsSchema } from './schema.ts'
 
 /** The names of the configuration files in a directory. Without `--config`, the first one is read. */
 export function listConfigFiles(directory: string, isForServer = false): string[] {
@@ -24,7 +24,7 @@ export function findConfigFile(directory: string, isForServer = false): string {
  */
 function hasOurSettings(directory: string, name: string, isForServer: boolean): boolean {
   const keys = readKeys(join(directory, name))
-  const settings = keys.length === 0 ? [] : Object.keys(createSections(directory).shape)
+  const settings = keys.length === 0 ? [] : Object.keys(createConfigSectionsSchema(directory).shape)
   if (isForServer) return keys.some((key) => findNearestWord(key, settings) !== undefined)
   // For short words, an edit distance of two is not a typo.
   const isSetting = (key: string) => settings.includes(key) || (key.length > 5 && findNearestWord(key, settings))

@@ -5,7 +5,7 @@ const MASK = '[secret]'
 const SECRET_KEYS: readonly string[] = ['token', 'basic', 'clientSecret']
 
 /** The configuration as it may be logged: tokens, passwords and the proxy's user-info are masked. */
-export function describeConfig(config: Config): unknown {
+export function redactConfig(config: Config): unknown {
   return JSON.parse(
     JSON.stringify(config, (key: string, value: unknown) => {
       if (SECRET_KEYS.includes(key) && typeof value === 'string') return MASK

@@ -1,13 +1,13 @@
 import { z } from 'zod'
-import { describeConfig } from './describe.ts'
-import { type Config, createSections } from './schema.ts'
-import { findSchema } from './schema-path.ts'
-import { formatSize, formatTime } from './units.ts'
+import { redactConfig } from './describe.ts'
+import { type Config, createConfigSectionsSchema } from './schema.ts'
+import { findSchemaAtPath } from './schema-path.ts'
+import { formatExactByteSize, formatExactDuration } from './units.ts'
 
 /** The configuration as it would be written in a file, with every default. Secrets are masked. */
 export function listEffectiveSettings(config: Config): unknown {
-  const sections = createSections('/')
-  const described = Object(describeConfig(config))
+  const sections = createConfigSectionsSchema('/')
+  const described = Object(redactConfig(config))
   const ordered = Object.keys(sections.shape).flatMap((key) => (key in described ? [[key, described[key]]] : []))
   return toSetting(Object.fromEntries(ordered), sections)
 }
@@ -17,16 +17,16 @@ function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown
   const kind = getValueKind(schema)
   if (typeof value === 'number') {
     if (kind.startsWith('time')) return toTime(value)
-    if (kind.startsWith('size')) return formatSize(value)
+    if (kind.startsWith('size')) return formatExactByteSize(value)
     return kind.startsWith('date') ? new Date(value).toISOString() : value
   }
   if (typeof value !== 'object' || value === null) return value
   if (!Array.isArray(value)) {
     return Object.fromEntries(
-      Object.entries(value).map(([key, item]) => [key, toSetting(item, findSchema(schema, [key]))]),
+      Object.entries(value).map(([key, item]) => [key, toSetting(item, findSchemaAtPath(schema, [key]))]),
     )
   }
-  if (!kind.startsWith('pattern:')) return value.map((item) => toSetting(item, findSchema(schema, [0])))
+  if (!kind.startsWith('pattern:')) return value.map((item) => toSetting(item, findSchemaAtPath(schema, [0])))
   if (kind === 'pattern: time')
     return Object.fromEntries(
       value.map(({ pattern, version = '', age }) => [`${pattern} ${version}`.trim(), toTime(age)]),
@@ -35,7 +35,7 @@ function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown
 }
 
 function toTime(ms: number): string {
-  return ms === 0 ? '0s' : formatTime(ms)
+  return ms === 0 ? '0s' : formatExactDuration(ms)
 }
 
 /** The kind of value that the reference shows for a setting, such as `time`. */

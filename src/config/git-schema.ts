@@ -1,17 +1,17 @@
 import { z } from 'zod'
-import { REPOSITORY_PATTERN } from '../terraform/protocol/repository-address.ts'
-import { hostAndPort } from './address-kinds.ts'
-import { choice, flag } from './value-kinds.ts'
+import { REPOSITORY_GLOB_SYNTAX } from '../terraform/protocol/repository-address.ts'
+import { hostAndPortSchema } from './address-kinds.ts'
+import { booleanSettingSchema, enumSettingSchema } from './value-kinds.ts'
 
 // Both are printed in YAML, shell scripts and git's configuration without escaping.
 const BASE_URL = /^(?:https:\/\/|ssh:\/\/\w[\w.-]*@)[\w[][\w.:[\]-]*\/(?:[\w.~%-]+\/)*$/
 const URL_PREFIX = /^(?:[a-z]+:\/\/)?(?:[\w.%-]+@)?[\w.:[\]/~%-]+[/:]$/
 
 /** Which repositories of a git host are served, and how the host is reached. */
-export function gitHost() {
+export function gitHostSchema() {
   const pattern = z
     .string()
-    .regex(REPOSITORY_PATTERN, { error: 'expected a repository such as acme/net, acme/* or platform/**' })
+    .regex(REPOSITORY_GLOB_SYNTAX, { error: 'expected a repository such as acme/net, acme/* or platform/**' })
     .refine((text) => !text.endsWith('.git'), { error: 'expected a repository without .git at its end' })
   return z.strictObject({
     include: z
@@ -50,24 +50,27 @@ export function gitHost() {
         description: 'Other URLs of this host in module sources. `client-config --git` prints a rule for each.',
         example: [{ prefix: 'ssh://git@git.acme.example:2222/' }],
       }),
-    caseSensitive: flag()
+    caseSensitive: booleanSettingSchema()
       .prefault(false)
       .describe('At this host, `acme/Net` and `acme/net` are different repositories.'),
-    commitsById: choice(['any', 'pullRequests']).exactOptional().meta({
+    commitsById: enumSettingSchema(['any', 'pullRequests']).exactOptional().meta({
       description:
         'Applies to commits that are not on a branch or tag. `any` lets clients fetch any such commit by ID. `pullRequests` allows only the heads of pull requests. Default: `any`, except on github.com. There the default is `pullRequests`, because GitHub also serves commits from forks.',
       example: 'any',
     }),
-    address: hostAndPort().exactOptional().meta({
+    address: hostAndPortSchema().exactOptional().meta({
       description: "Connect here instead of the host's own address. TLS still checks the host's name.",
       example: '10.1.2.3:8443',
     }),
-    allowPrivateAddresses: flag().prefault(false).describe('This host may have a private address.'),
+    allowPrivateAddresses: booleanSettingSchema().prefault(false).describe('This host may have a private address.'),
   })
 }
 
 /** Rejects patterns that start with their host, as policy patterns do. Here they would match nothing. */
-export function checkGitHosts(hosts: Record<string, { include: string[] }>, context: z.RefinementCtx): void {
+export function validateGitIncludePatterns(
+  hosts: Record<string, { include: string[] }>,
+  context: z.RefinementCtx,
+): void {
   for (const [host, { include }] of Object.entries(hosts)) {
     const index = include.findIndex((pattern) => pattern.toLowerCase().startsWith(`${host}/`))
     const message = `expected a repository without its host, such as acme/* instead of ${host}/acme/*`

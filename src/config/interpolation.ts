@@ -1,15 +1,15 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { describeErrno } from '../base/files/storage-error.ts'
-import { decodeText } from '../base/files/text-file.ts'
-import type { KeyPath } from './schema-path.ts'
+import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import type { SettingPath } from './schema-path.ts'
 
 /** `$NAME` at the start of a value, or of a part of it: `$HOME/x`, `user:$PASSWORD`. */
 const VARIABLE = /(?:^|[/:@])\$(\w+)/g
 
 /** A value that looks as if a shell should fill it in. */
-export interface ShellVariable {
-  readonly path: KeyPath
+export interface UnexpandedShellVariable {
+  readonly path: SettingPath
   /** The placeholder that does what was probably meant. */
   readonly placeholder: string
 }
@@ -22,26 +22,31 @@ export interface InterpolationSource {
   /** Relative paths of `${file:PATH}` are resolved against it. */
   readonly directory: string
   /** Called for each placeholder without a value. */
-  readonly report: (path: KeyPath, problem: string) => void
+  readonly report: (path: SettingPath, problem: string) => void
 }
 
 /**
  * Replaces `${env:NAME}` and `${file:PATH}` in every string of a document of maps, lists and scalars, but not in keys.
  * A file's last line break is dropped. Inserted text is not expanded again. `$${` is a literal `${`.
  */
-export async function interpolate(value: unknown, source: InterpolationSource, path: KeyPath = []): Promise<unknown> {
+export async function interpolatePlaceholders(
+  value: unknown,
+  source: InterpolationSource,
+  path: SettingPath = [],
+): Promise<unknown> {
   if (typeof value === 'string') return interpolateText(value, source, path)
   if (Array.isArray(value)) {
-    return Promise.all(value.map((item: unknown, index) => interpolate(item, source, [...path, index])))
+    return Promise.all(value.map((item: unknown, index) => interpolatePlaceholders(item, source, [...path, index])))
   }
   if (typeof value !== 'object' || value === null) return value
   const entries = Object.entries(value).map(
-    async ([key, item]: [string, unknown]) => [key, await interpolate(item, source, [...path, key])] as const,
+    async ([key, item]: [string, unknown]) =>
+      [key, await interpolatePlaceholders(item, source, [...path, key])] as const,
   )
   return Object.fromEntries(await Promise.all(entries))
 }
 
-async function interpolateText(text: string, source: InterpolationSource, path: KeyPath): Promise<string> {
+async function interpolateText(text: string, source: InterpolationSource, path: SettingPath): Promise<string> {
   let result = ''
   let end = 0
   for (const match of text.matchAll(PLACEHOLDER)) {
@@ -55,7 +60,7 @@ async function interpolateText(text: string, source: InterpolationSource, path: 
   return result + text.slice(end)
 }
 
-async function resolvePlaceholder(name: string, source: InterpolationSource, path: KeyPath): Promise<string> {
+async function resolvePlaceholder(name: string, source: InterpolationSource, path: SettingPath): Promise<string> {
   const [, kind, argument = ''] = /^(env|file):(.+)$/s.exec(name) ?? []
   if (kind === 'env') {
     const value = source.env[argument]
@@ -68,11 +73,11 @@ async function resolvePlaceholder(name: string, source: InterpolationSource, pat
   return ''
 }
 
-async function readPlaceholderFile(name: string, source: InterpolationSource, path: KeyPath): Promise<string> {
+async function readPlaceholderFile(name: string, source: InterpolationSource, path: SettingPath): Promise<string> {
   const file = resolve(source.directory, name)
   try {
     const bytes = await readFile(file)
-    const decoded = decodeText(bytes)
+    const decoded = tryDecodeTextFile(bytes)
     if (bytes.length > MAX_FILE_BYTES) source.report(path, `file ${file} is too large for a value`)
     else if ('problem' in decoded) source.report(path, `file ${file} ${decoded.problem}`)
     else return decoded.text.replace(/\r?\n$/, '')
@@ -86,7 +91,11 @@ async function readPlaceholderFile(name: string, source: InterpolationSource, pa
  * Finds `$HOME` and the like, which a configuration does not expand. A name counts if it is uppercase, or if the
  * variable exists. Only an existing variable is named in the placeholder, since anything else may be a secret.
  */
-export function listShellVariables(value: unknown, env: NodeJS.ProcessEnv, path: KeyPath = []): ShellVariable[] {
+export function listUnexpandedShellVariables(
+  value: unknown,
+  env: NodeJS.ProcessEnv,
+  path: SettingPath = [],
+): UnexpandedShellVariable[] {
   if (typeof value === 'string') {
     const names = Array.from(value.matchAll(VARIABLE), ([, name = '']) => name)
     const name = names.find((each) => env[each] !== undefined) ?? names.find((each) => /^[A-Z_][A-Z\d_]*$/.test(each))
@@ -95,6 +104,6 @@ export function listShellVariables(value: unknown, env: NodeJS.ProcessEnv, path:
   }
   if (typeof value !== 'object' || value === null) return []
   return Object.entries(value).flatMap(([key, item]: [string, unknown]) => {
-    return listShellVariables(item, env, [...path, Array.isArray(value) ? Number(key) : key])
+    return listUnexpandedShellVariables(item, env, [...path, Array.isArray(value) ? Number(key) : key])
   })
 }

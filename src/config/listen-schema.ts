@@ -1,38 +1,45 @@
 import { z } from 'zod'
-import { certificateName, listenHost, network } from './address-kinds.ts'
-import { choice, flag, orFalse, type Path, section, wholeNumber } from './value-kinds.ts'
+import { certificateNameSchema, ipOrCidrSchema, listenHostSchema } from './address-kinds.ts'
+import {
+  booleanSettingSchema,
+  enumSettingSchema,
+  type FilePathSchema,
+  falseAsOffSchema,
+  integerSettingSchema,
+  optionalSectionSchema,
+} from './value-kinds.ts'
 
 /** Where clients connect, and with which certificate. */
-export function listen(path: Path) {
-  return section({
-    host: listenHost()
+export function listenSectionSchema(path: FilePathSchema) {
+  return optionalSectionSchema({
+    host: listenHostSchema()
       .prefault('127.0.0.1')
       .describe(
         'Address or name to listen on. `"::"` means all addresses, and `0.0.0.0` all IPv4 addresses. The default accepts only local connections.',
       ),
-    port: wholeNumber(0, 65_535).prefault(8443).describe('Port to listen on; `0` picks a free port.'),
+    port: integerSettingSchema(0, 65_535).prefault(8443).describe('Port to listen on; `0` picks a free port.'),
     tls: listenTls(path)
       .prefault('auto')
       .describe(
         '`auto` creates a private certificate authority (CA) in `stateDir/tls`, which clients must trust. `off` serves plain http, for a reverse proxy that terminates TLS. Or use one of the two forms below.',
       ),
-    dualStack: flag().exactOptional().meta({
+    dualStack: booleanSettingSchema().exactOptional().meta({
       description:
         'Where `listen.host` or `admin.listen.host` is `0.0.0.0`, accept IPv6 connections too. Default: `false`.',
       example: true,
     }),
-    behindTlsProxy: flag().exactOptional().meta({
+    behindTlsProxy: booleanSettingSchema().exactOptional().meta({
       description:
         "Set this if a reverse proxy presents its own certificate to clients and connects to the mirror with TLS. The mirror's certificate then does not need the host of `publicUrl`. Default: `false`.",
       example: true,
     }),
-    maxConnections: wholeNumber(16, 1_000_000)
+    maxConnections: integerSettingSchema(16, 1_000_000)
       .prefault(4_096)
       .describe(
         'The maximum number of open client connections. Half of them can have a request in progress; further requests get 503.',
       ),
     trustedProxies: z
-      .array(network())
+      .array(ipOrCidrSchema())
       .prefault([])
       .meta({
         description:
@@ -42,10 +49,10 @@ export function listen(path: Path) {
   })
 }
 
-function listenTls(path: Path) {
+function listenTls(path: FilePathSchema) {
   const automatic = z.strictObject({
     auto: z.literal(true).meta({ description: 'The long form of `auto`.', example: true }),
-    names: z.array(certificateName()).prefault([]).describe('Additional names and addresses that clients use.'),
+    names: z.array(certificateNameSchema()).prefault([]).describe('Additional names and addresses that clients use.'),
   })
   const files = z.strictObject({
     certFile: path.meta({
@@ -63,7 +70,7 @@ function listenTls(path: Path) {
     }),
   })
   const error = 'expected auto, off, { auto: true, names: [NAME] } or { certFile: FILE, keyFile: FILE }'
-  return orFalse(z.union([choice(['auto', 'off']), automatic, files], { error }))
+  return falseAsOffSchema(z.union([enumSettingSchema(['auto', 'off']), automatic, files], { error }))
     .transform((tls) => (tls === 'auto' ? { auto: true as const, names: [] } : tls))
     .meta({ kind: '`auto`, `off`, `{ auto, names }` or `{ certFile, keyFile }`' })
 }

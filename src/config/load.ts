@@ -3,20 +3,20 @@ import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
-import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
-import { decodeText } from '../base/files/text-file.ts'
+import { describeErrno, getErrnoCode } from '../base/files/storage-error.ts'
+import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import { isProxyUrl } from './address-kinds.ts'
-import { reviewAuth } from './auth-warnings.ts'
+import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
-import { interpolate, listShellVariables } from './interpolation.ts'
-import { applyOverride, type Override, parseOverride } from './overrides.ts'
-import { listReplacedByParent } from './parent-settings.ts'
-import { reviewPolicies } from './policy-warnings.ts'
-import { type Config, createSchema, createSections } from './schema.ts'
-import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-path.ts'
-import { listProblems, type Problem } from './schema-problems.ts'
-import { token } from './value-kinds.ts'
+import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
+import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
+import { listSettingsOverriddenByParent } from './parent-settings.ts'
+import { reportPolicyWarnings } from './policy-warnings.ts'
+import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
+import { findSchemaAtPath, formatSettingPath, type SettingPath, unwrapSchema } from './schema-path.ts'
+import { type ConfigProblem, listConfigProblems } from './schema-problems.ts'
+import { bearerTokenSchema } from './value-kinds.ts'
 
 /** Sections whose keys are hosts. */
 const HOST_SECTIONS = ['origins', 'hosts']
@@ -27,7 +27,7 @@ export const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
 const CR = 13
 const LF = 10
 
-export interface LoadOptions {
+export interface LoadConfigOptions {
   /** `--config FILE`, relative to `cwd`; without it the file of `findConfigFile` is read if it exists. */
   readonly file?: string | undefined
   /** True to read no file at all. */
@@ -54,41 +54,41 @@ export interface LoadOptions {
  * `upstream.proxy` defaults to the proxy variables, and `admin.token` to `TERRAMIRROR_ADMIN_TOKEN`.
  * @throws MirrorError `CONFIGURATION` with one line for each problem, with its key and position, but never a secret
  */
-export async function loadConfig(options: LoadOptions): Promise<Config> {
+export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   const source = await openDocument(options)
-  const sections = createSections(source.directory)
-  let settings = withHostMaps(options.adjust?.(Object(source.document.settings)) ?? source.document.settings)
-  const overrides: Override[] = []
+  const sections = createConfigSectionsSchema(source.directory)
+  let settings = convertHostListsToMaps(options.adjust?.(Object(source.document.settings)) ?? source.document.settings)
+  const overrides: SettingOverride[] = []
   for (const text of options.set) {
-    const override = parseOverride(text, sections, settings)
+    const override = parseSettingOverride(text, sections, settings)
     overrides.push(override)
-    settings = withHostMaps(applyOverride(settings, override))
+    settings = convertHostListsToMaps(applySettingOverride(settings, override))
   }
   settings = pickKeys(settings, options.only)
-  const problems: Problem[] = []
-  const report = (path: KeyPath, message: string) => problems.push({ path, message, namesKey: false })
-  const filled = await interpolate(settings, { env: options.env, directory: source.directory, report })
-  const locate = (path: KeyPath) => {
+  const problems: ConfigProblem[] = []
+  const report = (path: SettingPath, message: string) => problems.push({ path, message, namesKey: false })
+  const filled = await interpolatePlaceholders(settings, { env: options.env, directory: source.directory, report })
+  const locate = (path: SettingPath) => {
     const isOverride = overrides.some((override) => override.path.every((key, index) => key === path[index]))
     return isOverride ? '--set' : source.document.locate(path)
   }
   assertNoProblems(problems, locate)
-  for (const { path, placeholder } of listShellVariables(settings, options.env)) {
+  for (const { path, placeholder } of listUnexpandedShellVariables(settings, options.env)) {
     const advice = `$NAME is not expanded; for an environment variable write ${placeholder}`
-    options.onWarning?.(`${locate(path)}: ${formatKeyPath(path)}: ${advice}`)
+    options.onWarning?.(`${locate(path)}: ${formatSettingPath(path)}: ${advice}`)
   }
   const written = wrapSingleValuesInLists(filled, sections)
-  const parsed = createSchema(sections).safeParse(written)
+  const parsed = createConfigSchema(sections).safeParse(written)
   if (!parsed.success) {
-    assertNoProblems(listProblems(sections, parsed.error.issues), locate)
+    assertNoProblems(listConfigProblems(sections, parsed.error.issues), locate)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
-  for (const path of listReplacedByParent(parsed.data))
+  for (const path of listSettingsOverriddenByParent(parsed.data))
     options.onWarning?.(
-      `${locate(path)}: ${formatKeyPath(path)}: has no effect, because everything comes from the parent; set it there`,
+      `${locate(path)}: ${formatSettingPath(path)}: has no effect, because everything comes from the parent; set it there`,
     )
-  reviewPolicies(parsed.data, written, report)
-  reviewAuth(parsed.data, report)
+  reportPolicyWarnings(parsed.data, written, report)
+  reportAuthWarnings(parsed.data, report)
   if (parsed.data.strictAccess && problems.length > 0) {
     report(['strictAccess'], 'these warnings are errors, so no change in this file takes effect until you fix them')
     assertNoProblems(problems, locate)
@@ -103,13 +103,13 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
 function withAdminTokenOfEnvironment(config: Config, env: NodeJS.ProcessEnv): Config {
   const text = env[ADMIN_TOKEN_VARIABLE]
   if (!text || config.admin === 'off' || config.admin.token !== undefined) return config
-  const { data, error } = token().safeParse(text)
+  const { data, error } = bearerTokenSchema().safeParse(text)
   if (data !== undefined) return { ...config, admin: { ...config.admin, token: data } }
   const message = `environment variable ${ADMIN_TOKEN_VARIABLE}: ${error?.issues[0]?.message}`
   throw new MirrorError('CONFIGURATION', message, { key: 'admin.token' })
 }
 
-function pickKeys(settings: unknown, only: LoadOptions['only']): unknown {
+function pickKeys(settings: unknown, only: LoadConfigOptions['only']): unknown {
   if (only === undefined) return settings
   return Object.fromEntries(Object.entries(Object(settings)).filter(([key]) => only.some((wanted) => wanted === key)))
 }
@@ -138,7 +138,14 @@ interface Source {
   readonly directory: string
 }
 
-async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
+async function openDocument({
+  file,
+  skipsFile,
+  isForServer,
+  cwd,
+  onFile,
+  onWarning,
+}: LoadConfigOptions): Promise<Source> {
   const defaults = { document: parseConfigDocument('', 'defaults'), directory: cwd }
   if (skipsFile) return defaults
   const name = file ?? findConfigFile(cwd, isForServer)
@@ -151,27 +158,27 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
     const bytes = await readFile(path)
     if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path, text: bytes.toString() })
     // In YAML a lone CR ends a line, but the parser would read a whole such file as its first comment.
-    const decoded = decodeText(bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)))
+    const decoded = tryDecodeTextFile(bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)))
     if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${name} ${decoded.problem}`, {})
     return { document: parseConfigDocument(decoded.text, name), directory: dirname(path) }
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    if (file === undefined && errnoOf(error) === 'ENOENT') return defaults
+    if (file === undefined && getErrnoCode(error) === 'ENOENT') return defaults
     const message = `configuration file ${relative(cwd, path) || path} cannot be read (${describeErrno(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }
 }
 
-function assertNoProblems(problems: readonly Problem[], locate: (path: KeyPath) => string): void {
+function assertNoProblems(problems: readonly ConfigProblem[], locate: (path: SettingPath) => string): void {
   const [first] = problems
   if (first === undefined) return
   const lines = formatProblems(problems, locate)
-  throw new MirrorError('CONFIGURATION', lines.join('\n'), { key: formatKeyPath(first.path), problems: lines })
+  throw new MirrorError('CONFIGURATION', lines.join('\n'), { key: formatSettingPath(first.path), problems: lines })
 }
 
-function formatProblems(problems: readonly Problem[], locate: (path: KeyPath) => string): string[] {
+function formatProblems(problems: readonly ConfigProblem[], locate: (path: SettingPath) => string): string[] {
   const lines = problems.map(({ path, message, namesKey }) => {
-    const key = formatKeyPath(path)
+    const key = formatSettingPath(path)
     return `${locate(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
   })
   return [...new Set(lines)]
@@ -180,10 +187,10 @@ function formatProblems(problems: readonly Problem[], locate: (path: KeyPath) =>
 /** The settings with each single value put into a list where the schema expects one: `include: hashicorp/*`. */
 function wrapSingleValuesInLists(value: unknown, schema: z.core.$ZodType | undefined): unknown {
   if (schema === undefined || value === null || value === undefined) return value
-  if (Array.isArray(value)) return value.map((item) => wrapSingleValuesInLists(item, findSchema(schema, [0])))
+  if (Array.isArray(value)) return value.map((item) => wrapSingleValuesInLists(item, findSchemaAtPath(schema, [0])))
   if (typeof value !== 'object') return unwrapSchema(schema) instanceof z.ZodArray ? [value] : value
   return Object.fromEntries(
-    Object.entries(value).map(([key, item]) => [key, wrapSingleValuesInLists(item, findSchema(schema, [key]))]),
+    Object.entries(value).map(([key, item]) => [key, wrapSingleValuesInLists(item, findSchemaAtPath(schema, [key]))]),
   )
 }
 
@@ -191,7 +198,7 @@ function wrapSingleValuesInLists(value: unknown, schema: z.core.$ZodType | undef
  * `origins` and `hosts` may be a single host or a list: `[a.example, { b.example: { token: … } }]`. This converts them
  * to maps from host to entry, and changes nothing else.
  */
-export function withHostMaps(settings: unknown): unknown {
+export function convertHostListsToMaps(settings: unknown): unknown {
   if (typeof settings !== 'object' || settings === null) return settings
   return Object.fromEntries(
     Object.entries(settings).map(([key, value]: [string, unknown]) => [

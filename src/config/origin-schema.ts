@@ -1,38 +1,45 @@
 import { z } from 'zod'
-import { baseUrl, host, hostAndPort } from './address-kinds.ts'
-import { readHostPattern } from './host-key.ts'
-import type { Report } from './schema-path.ts'
-import { basic, choice, flag, type Path, section, token } from './value-kinds.ts'
+import { baseUrlSchema, hostAndPortSchema, hostSchema } from './address-kinds.ts'
+import { parseHostOrIpPattern } from './host-key.ts'
+import type { ReportConfigProblem } from './schema-path.ts'
+import {
+  basicAuthSchema,
+  bearerTokenSchema,
+  booleanSettingSchema,
+  enumSettingSchema,
+  type FilePathSchema,
+  optionalSectionSchema,
+} from './value-kinds.ts'
 
 type OriginFields = z.output<ReturnType<typeof originFieldsSchema>>
 
 /** What one origin is allowed and how it is reached. */
-export function origin(path: Path) {
+export function originConfigSchema(path: FilePathSchema) {
   return originFieldsSchema(path).superRefine((fields, context) => {
-    const report: Report = (key, message) => context.addIssue({ code: 'custom', path: [...key], message })
+    const report: ReportConfigProblem = (key, message) => context.addIssue({ code: 'custom', path: [...key], message })
     checkSourceUrls(fields, report)
     checkSigningKeys(fields, report)
     checkNetworkMirror(fields, report)
   })
 }
 
-function originFieldsSchema(path: Path) {
+function originFieldsSchema(path: FilePathSchema) {
   return z.strictObject({
-    token: token().exactOptional().meta({
+    token: bearerTokenSchema().exactOptional().meta({
       description:
         'The bearer token for this registry. The mirror also sends it to the service URLs in the discovery response.',
       example: `\${env:ACME_TOKEN}`,
     }),
-    address: hostAndPort().exactOptional().meta({
+    address: hostAndPortSchema().exactOptional().meta({
       description: "Connect here instead of the host's own address. TLS still checks the host's name.",
       example: '10.1.2.3:8443',
     }),
-    services: section({
-      'providers.v1': baseUrl(['https:', 'http:']).exactOptional().meta({
+    services: optionalSectionSchema({
+      'providers.v1': baseUrlSchema(['https:', 'http:']).exactOptional().meta({
         description: 'Base URL of the provider registry.',
         example: 'https://registry.acme.example/v1/providers/',
       }),
-      'modules.v1': baseUrl(['https:', 'http:']).exactOptional().meta({
+      'modules.v1': baseUrlSchema(['https:', 'http:']).exactOptional().meta({
         description: 'Base URL of the module registry.',
         example: 'https://registry.acme.example/v1/modules/',
       }),
@@ -52,7 +59,7 @@ function originFieldsSchema(path: Path) {
         'With `filesystem` and without `keys`: the private OpenPGP key that the mirror signs with. Default: a key that it creates once.',
       example: './signing-key.asc',
     }),
-    networkMirror: baseUrl(['https:', 'http:']).exactOptional().meta({
+    networkMirror: baseUrlSchema(['https:', 'http:']).exactOptional().meta({
       description:
         'Fetches providers from this [network mirror](origins.md#a-network-mirror-as-an-origin). It has no signatures, so this origin must set `verification.signatures: whenListed`.',
       example: 'https://files.acme.example/providers/',
@@ -62,31 +69,34 @@ function originFieldsSchema(path: Path) {
         'CA certificates to trust in addition to the public roots, for this origin and the hosts that it links to.',
       example: './acme-ca.pem',
     }),
-    allowPrivateAddresses: flag()
+    allowPrivateAddresses: booleanSettingSchema()
       .prefault(false)
       .describe('Allows private addresses for this origin and the hosts that it links to.'),
     allowedHosts: z
-      .array(host(readHostPattern))
+      .array(hostSchema(parseHostOrIpPattern))
       .exactOptional()
       .meta({
         description: 'The hosts that this origin may link to. Default: any public host.',
         example: ['*.acme.example'],
       }),
-    allowHttp: flag()
+    allowHttp: booleanSettingSchema()
       .prefault(false)
       .describe("Allows plain http for `services` and for the origin's links. Discovery is always https."),
-    verification: section({
-      signatures: signatures()
+    verification: optionalSectionSchema({
+      signatures: signaturePolicySchema()
         .exactOptional()
         .meta({ description: 'Overrides `verification.signatures` for this origin.', example: 'whenListed' }),
-      expiredKeys: expiredKeys()
+      expiredKeys: expiredKeyPolicySchema()
         .exactOptional()
         .meta({ description: 'Overrides `verification.expiredKeys` for this origin.', example: 'refuse' }),
     }).describe('Verification rules for this origin. Omitted settings come from `verification`.'),
   })
 }
 
-function checkSourceUrls({ filesystem, networkMirror, services, allowHttp }: OriginFields, report: Report): void {
+function checkSourceUrls(
+  { filesystem, networkMirror, services, allowHttp }: OriginFields,
+  report: ReportConfigProblem,
+): void {
   const urls = [
     { path: ['networkMirror'], url: networkMirror },
     ...Object.entries(services).map(([name, url]) => ({ path: ['services', name], url })),
@@ -100,7 +110,7 @@ function checkSourceUrls({ filesystem, networkMirror, services, allowHttp }: Ori
   }
 }
 
-function checkSigningKeys({ filesystem, keys, signingKeyFile }: OriginFields, report: Report): void {
+function checkSigningKeys({ filesystem, keys, signingKeyFile }: OriginFields, report: ReportConfigProblem): void {
   for (const [name, file] of Object.entries({ keys, signingKeyFile })) {
     if (file !== undefined && filesystem === undefined) report([name], 'applies only to an origin with filesystem')
   }
@@ -109,7 +119,10 @@ function checkSigningKeys({ filesystem, keys, signingKeyFile }: OriginFields, re
   }
 }
 
-function checkNetworkMirror({ networkMirror, services, verification }: OriginFields, report: Report): void {
+function checkNetworkMirror(
+  { networkMirror, services, verification }: OriginFields,
+  report: ReportConfigProblem,
+): void {
   if (networkMirror === undefined) return
   if (services['providers.v1'] !== undefined) report(['networkMirror'], 'cannot be combined with providers.v1')
   if (verification.signatures !== 'whenListed') {
@@ -119,14 +132,14 @@ function checkNetworkMirror({ networkMirror, services, verification }: OriginFie
 }
 
 /** Credentials for one host that an origin's metadata links to. */
-export function hostCredentials(path: Path) {
+export function hostCredentialsSchema(path: FilePathSchema) {
   return z
     .strictObject({
-      token: token().exactOptional().meta({
+      token: bearerTokenSchema().exactOptional().meta({
         description: 'Sent as a bearer token. Git tries it as a password first.',
         example: `\${file:./git-token}`,
       }),
-      basic: basic()
+      basic: basicAuthSchema()
         .exactOptional()
         .meta({ description: '`user:password`, instead of `token`.', example: `mirror:\${env:FILES_PASSWORD}` }),
       caFile: path.exactOptional().meta({
@@ -150,11 +163,11 @@ export function hostCredentials(path: Path) {
 }
 
 /** Whether an origin must list keys. */
-export function signatures() {
-  return choice(['required', 'whenListed'])
+export function signaturePolicySchema() {
+  return enumSettingSchema(['required', 'whenListed'])
 }
 
 /** Whether a key that has expired since it signed still counts. */
-export function expiredKeys() {
-  return choice(['accept', 'refuse'])
+export function expiredKeyPolicySchema() {
+  return enumSettingSchema(['accept', 'refuse'])
 }

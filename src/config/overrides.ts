@@ -2,11 +2,11 @@ import { parse } from 'yaml'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { isJsonObject } from '../base/json.ts'
-import { type KeyPath, recordValue, schemaBranches, schemaKeys } from './schema-path.ts'
-import { describeUnknownKey } from './schema-problems.ts'
+import { getRecordValueSchema, getSchemaProperties, listSchemaUnionOptions, type SettingPath } from './schema-path.ts'
+import { describeUnknownSetting } from './schema-problems.ts'
 
 /** One `--set KEY=VALUE`. */
-export interface Override {
+export interface SettingOverride {
   readonly path: readonly string[]
   readonly value: unknown
 }
@@ -19,7 +19,7 @@ export interface Override {
  * names: [a.example]}'`).
  * @throws MirrorError `CONFIGURATION`, never with the value
  */
-export function parseOverride(text: string, schema: z.core.$ZodType, settings: unknown): Override {
+export function parseSettingOverride(text: string, schema: z.core.$ZodType, settings: unknown): SettingOverride {
   const equals = text.indexOf('=')
   const key = equals < 0 ? '' : text.slice(0, equals).trim()
   if (key === '') {
@@ -29,15 +29,15 @@ export function parseOverride(text: string, schema: z.core.$ZodType, settings: u
   const found = resolvePath(labels, schema, settings)
   const value = found && parseValue(text.slice(equals + 1), found.schema, key)
   if (found !== undefined && (!found.isNewEntry || isJsonObject(value))) return { path: found.path, value }
-  throw new MirrorError('CONFIGURATION', `--set: ${describeUnknownKey(schema, guessPath(labels, schema))}`, { key })
+  throw new MirrorError('CONFIGURATION', `--set: ${describeUnknownSetting(schema, guessPath(labels, schema))}`, { key })
 }
 
 /** A copy of the settings with the override applied. Missing parent objects are created. */
-export function applyOverride(settings: unknown, { path, value }: Override): unknown {
+export function applySettingOverride(settings: unknown, { path, value }: SettingOverride): unknown {
   const [key, ...rest] = path
   if (key === undefined) return value
   const entries = isJsonObject(settings) ? Object.entries(settings) : []
-  const inner = applyOverride(entries.find(([name]) => name === key)?.[1], { path: rest, value })
+  const inner = applySettingOverride(entries.find(([name]) => name === key)?.[1], { path: rest, value })
   return Object.fromEntries([...entries.filter(([name]) => name !== key), [key, inner]])
 }
 
@@ -53,7 +53,7 @@ function resolvePath(labels: readonly string[], schema: z.core.$ZodType, setting
   for (const { key, rest, child } of listSteps(labels, schema, settings)) {
     const inner = isJsonObject(settings) ? settings[key] : undefined
     const found = resolvePath(rest, child, inner)
-    const isNewEntry = rest.length === 0 && inner === undefined && recordValue(schema) !== undefined
+    const isNewEntry = rest.length === 0 && inner === undefined && getRecordValueSchema(schema) !== undefined
     if (found !== undefined) return { ...found, path: [key, ...found.path], isNewEntry: found.isNewEntry || isNewEntry }
   }
   return undefined
@@ -67,8 +67,8 @@ interface Step {
 
 /** The ways to read the first key, the best first. */
 function listSteps(labels: readonly string[], schema: z.core.$ZodType, settings: unknown): readonly Step[] {
-  const value = recordValue(schema)
-  const keys = schemaKeys(schema)
+  const value = getRecordValueSchema(schema)
+  const keys = getSchemaProperties(schema)
   const known = isJsonObject(settings) ? Object.keys(settings) : []
   const steps = labels.flatMap((_, index): Step[] => {
     const key = labels.slice(0, index + 1).join('.')
@@ -81,15 +81,16 @@ function listSteps(labels: readonly string[], schema: z.core.$ZodType, settings:
 }
 
 /** The most likely path of a key that does not exist: for the message. */
-function guessPath(labels: readonly string[], schema: z.core.$ZodType): KeyPath {
+function guessPath(labels: readonly string[], schema: z.core.$ZodType): SettingPath {
   const [label = '', ...rest] = labels
-  if (recordValue(schema) !== undefined && rest.length > 0) return [labels.slice(0, -1).join('.'), ...labels.slice(-1)]
-  const child = schemaKeys(schema).get(label)
+  if (getRecordValueSchema(schema) !== undefined && rest.length > 0)
+    return [labels.slice(0, -1).join('.'), ...labels.slice(-1)]
+  const child = getSchemaProperties(schema).get(label)
   return child === undefined || rest.length === 0 ? labels : [label, ...guessPath(rest, child)]
 }
 
 function parseValue(text: string, schema: z.core.$ZodType, key: string): unknown {
-  if (schemaBranches(schema).every((branch) => branch instanceof z.ZodString)) return text
+  if (listSchemaUnionOptions(schema).every((branch) => branch instanceof z.ZodString)) return text
   try {
     return parse(text, { prettyErrors: false, maxAliasCount: 0 })
   } catch {

@@ -1,31 +1,34 @@
-import { type Program, RELEASES_PATH } from '../terraform/protocol/programs.ts'
+import { type MirroredProgram, PROGRAM_RELEASES_PATH } from '../terraform/protocol/programs.ts'
 import type { Config, OriginConfig } from './schema.ts'
-import type { KeyPath } from './schema-path.ts'
+import type { SettingPath } from './schema-path.ts'
 
 /** The settings that `parent` implies. They are derived for each host, because an origin may be a pattern. */
 
 type ParentConfig = NonNullable<Config['parent']>
 
 /** Where a sidecar fetches the providers and modules of an origin. */
-export function originAt({ url }: ParentConfig, hostname: string): Pick<OriginConfig, 'services' | 'networkMirror'> {
+export function getOriginSettingsViaParent(
+  { url }: ParentConfig,
+  hostname: string,
+): Pick<OriginConfig, 'services' | 'networkMirror'> {
   const name = encodeURIComponent(hostname)
   return { services: { 'providers.v1': `${url}v1/providers/${name}/`, 'modules.v1': `${url}v1/modules/${name}/` } }
 }
 
 /** Where a sidecar fetches the repositories of a git host. The parent decides which commits it serves. */
-export function gitHostAt({ url }: ParentConfig, host: string): { url: string; commitsById: 'any' } {
+export function getGitHostSettingsViaParent({ url }: ParentConfig, host: string): { url: string; commitsById: 'any' } {
   return { url: `${url}git/${host}/`, commitsById: 'any' }
 }
 
 /** Where a sidecar fetches a program. */
-export function programAt({ url }: ParentConfig, { site }: Program): { url: string } {
-  return { url: url + RELEASES_PATH + site }
+export function getProgramSettingsViaParent({ url }: ParentConfig, { site }: MirroredProgram): { url: string } {
+  return { url: url + PROGRAM_RELEASES_PATH + site }
 }
 
 /** The connection settings that have no effect, because a sidecar connects only to its parent. */
-export function listReplacedByParent(config: Config): KeyPath[] {
+export function listSettingsOverriddenByParent(config: Config): SettingPath[] {
   if (config.parent === undefined) return []
-  const find = (section: 'origins' | 'git' | 'programs', keys: readonly string[]): KeyPath[] =>
+  const find = (section: 'origins' | 'git' | 'programs', keys: readonly string[]): SettingPath[] =>
     Object.entries(config[section] ?? {}).flatMap(([name, settings]) =>
       keys.filter((key) => Object.keys(settings[key] ?? {}).length > 0).map((key) => [section, name, key]),
     )

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { coversGlob } from '../terraform/protocol/glob.ts'
+import { isGlobSuperset } from '../terraform/protocol/glob.ts'
 import type { PolicyRules } from './policy-schema.ts'
 
 const TYPES = ['providers', 'modules', 'git', 'programs'] as const
@@ -15,27 +15,27 @@ const UNRESTRICTED: PolicyRules = {
 }
 
 /** True for a named policy that blocks its callers. */
-export function allowsNoType(rules: PolicyRules): boolean {
+export function isDenyAllPolicy(rules: PolicyRules): boolean {
   return TYPES.every((type) => rules[type] === undefined)
 }
 
 /** True if the named policy `wide` certainly allows all that `narrow` allows. Undefined means no named policy. */
-export function coversPolicy(wide: PolicyRules | undefined, narrow: PolicyRules | undefined): boolean {
+export function isPolicySuperset(wide: PolicyRules | undefined, narrow: PolicyRules | undefined): boolean {
   if (!wide?.enforce) return true
   const rules = narrow?.enforce ? narrow : UNRESTRICTED
-  if (allowsNoType(rules)) return true
+  if (isDenyAllPolicy(rules)) return true
   return TYPES.every((type) => coversSelection(wide[type], rules[type])) && coversVersions(wide, rules)
 }
 
 /** True if whatever matches one of `narrow` certainly matches one of `wide`. */
-export function coversPatterns(wide: readonly string[], narrow: readonly string[]): boolean {
-  return narrow.every((pattern) => wide.some((other) => coversGlob(other, pattern)))
+export function isPatternListSuperset(wide: readonly string[], narrow: readonly string[]): boolean {
+  return narrow.every((pattern) => wide.some((other) => isGlobSuperset(other, pattern)))
 }
 
 function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): boolean {
   if (narrow === undefined) return true
-  if (wide === undefined || !coversPatterns(narrow.exclude, wide.exclude)) return false
-  return wide.include === undefined || coversPatterns(wide.include, narrow.include ?? ['**'])
+  if (wide === undefined || !isPatternListSuperset(narrow.exclude, wide.exclude)) return false
+  return wide.include === undefined || isPatternListSuperset(wide.include, narrow.include ?? ['**'])
 }
 
 function coversVersions(wide: PolicyRules, narrow: PolicyRules): boolean {

@@ -1,13 +1,13 @@
 import { z } from 'zod'
 import { isMirrorError } from '../base/errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
-import { findProgramNamed } from '../terraform/protocol/programs.ts'
+import { findProgramByName } from '../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
-import { REPOSITORY_PATTERN } from '../terraform/protocol/repository-address.ts'
+import { REPOSITORY_GLOB_SYNTAX } from '../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion, type Version } from '../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint } from '../terraform/protocol/versions/version-constraint.ts'
-import { readHost } from './host-key.ts'
-import { entry, filled, flag, time } from './value-kinds.ts'
+import { parseHostOrIp } from './host-key.ts'
+import { booleanSettingSchema, durationSettingSchema, nonNullSchema, nullAsEmptySchema } from './value-kinds.ts'
 
 const YEAR = 365 * 86_400_000
 const PROVIDERS = 'providers such as "*/hashicorp/aws", "*/hashicorp/*" or registry.acme.example/*/*'
@@ -15,7 +15,7 @@ const MODULES = 'modules such as "*/terraform-aws-modules/*/*" or registry.acme.
 const PROGRAMS = 'terraform, tofu or terragrunt'
 
 /** The rules of the global policy, and of each named policy. */
-export function policyRules() {
+export function policyRulesSchema() {
   const providers = parsed((text) => parseAddressPattern(text, 'provider'), PROVIDERS)
   const modules = parsed((text) => parseAddressPattern(text, 'module'), MODULES)
   const repositories = parsed(parseRepositories, 'repositories with their host, such as github.com/acme/*')
@@ -25,7 +25,7 @@ export function policyRules() {
     git: selection(repositories, 'git repositories', ['github.com/acme/*', 'github.com/acme/secrets']),
     programs: selection(parsed(parseProgram, PROGRAMS), 'programs', ['tofu', 'terraform']),
     versions: byPattern(
-      (text) => toRuleKey(parseAnyPattern(text)),
+      (text) => toRuleKey(parsePolicyAddressPattern(text)),
       `${PROVIDERS}, or ${MODULES}, or ${PROGRAMS}`,
       constraint(),
     ).meta({
@@ -33,7 +33,7 @@ export function policyRules() {
       description: 'The allowed versions of providers, modules and programs. Every entry that matches applies.',
       example: { '*/hashicorp/aws': '>= 5.0, != 5.90.0' },
     }),
-    minimumAge: time(0, 10 * YEAR)
+    minimumAge: durationSettingSchema(0, 10 * YEAR)
       .prefault('0s')
       .meta({ description: 'A version is hidden until it is this old.', example: '3d' }),
     minimumAgeFor: byPattern(
@@ -46,17 +46,19 @@ export function policyRules() {
         'Replaces `minimumAge` for these providers, modules and programs. A pattern can be followed by one version. [The most specific entry wins](policies.md#exceptions).',
       example: { 'tf.acme.example/*/*': '0s', '*/hashicorp/aws 5.90.1': '0s' },
     }),
-    preReleases: flag().prefault(true).describe('Whether versions such as `6.0.0-beta1` are allowed.'),
+    preReleases: booleanSettingSchema().prefault(true).describe('Whether versions such as `6.0.0-beta1` are allowed.'),
     signers: byPattern((text) => toRuleKey(parseAddressPattern(text, 'provider')), PROVIDERS, signingKeys()).meta({
       kind: 'pattern: list of keys',
       description: 'These providers must be signed by one of these keys, given as long ids or fingerprints.',
       example: { '*/hashicorp/*': ['34365D9472D7468F', '0C0AF313E5FD9F80'] },
     }),
-    enforce: flag().prefault(true).describe('`false` hides nothing, and reports what the policy would hide.'),
+    enforce: booleanSettingSchema()
+      .prefault(true)
+      .describe('`false` hides nothing, and reports what the policy would hide.'),
   })
 }
 
-export type PolicyRules = z.output<ReturnType<typeof policyRules>>
+export type PolicyRules = z.output<ReturnType<typeof policyRulesSchema>>
 
 function selection<Pattern extends z.ZodType>(pattern: Pattern, what: string, [included, excluded]: readonly string[]) {
   const error = 'an empty list could mean all or none; omit the setting to allow all, or exclude everything'
@@ -71,7 +73,7 @@ function selection<Pattern extends z.ZodType>(pattern: Pattern, what: string, [i
       .prefault([])
       .meta({ description: `These ${what} are hidden.`, example: [excluded] }),
   })
-  return filled(lists, `${what} ("{}" allows all)`).exactOptional().describe(`Which ${what} are allowed.`)
+  return nonNullSchema(lists, `${what} ("{}" allows all)`).exactOptional().describe(`Which ${what} are allowed.`)
 }
 
 /** A map from patterns to rules, as a list: two spellings of one pattern must both apply. */
@@ -88,7 +90,7 @@ function byPattern<Key extends { pattern: AddressPattern }, Rule extends object>
       return []
     }),
   )
-  return entry(rules).prefault({})
+  return nullAsEmptySchema(rules).prefault({})
 }
 
 function toRuleKey(pattern: AddressPattern | undefined) {
@@ -98,14 +100,14 @@ function toRuleKey(pattern: AddressPattern | undefined) {
 /** One exact version, because a range would also exempt releases that nobody has looked at yet. */
 function parseAgeKey(text: string): { pattern: AddressPattern; version?: Version } | undefined {
   const [, address = '', written] = /^(\S+)(?: +v?(\S+))?$/.exec(text) ?? []
-  const pattern = parseAnyPattern(address)
+  const pattern = parsePolicyAddressPattern(address)
   if (pattern === undefined || written === undefined) return toRuleKey(pattern)
   const version = /^\d+\.\d+\.\d/.test(written) ? (parseVersion(written) ?? parseModuleVersion(written)) : undefined
   return version && { pattern, version }
 }
 
 function age() {
-  return time(0, 10 * YEAR).transform((ms) => ({ age: ms }))
+  return durationSettingSchema(0, 10 * YEAR).transform((ms) => ({ age: ms }))
 }
 
 function constraint() {
@@ -142,19 +144,19 @@ function parsed<Value>(parse: (text: string) => Value | undefined, expected: str
     .meta({ kind: 'pattern' })
 }
 
-export function parseAnyPattern(text: string): AddressPattern | undefined {
+export function parsePolicyAddressPattern(text: string): AddressPattern | undefined {
   return parseProgram(text) ?? parseAddressPattern(text, 'provider') ?? parseAddressPattern(text, 'module')
 }
 
 function parseProgram(name: string): AddressPattern | undefined {
-  const program = findProgramNamed(name)
+  const program = findProgramByName(name)
   return program && parseAddressPattern(formatProviderAddress(program.address), 'provider')
 }
 
 function parseRepositories(text: string): string | undefined {
   const [, name = '', path = ''] = /^([^/]+)\/(.+?)(?:\.git)?$/.exec(text) ?? []
-  const key = name === '*' ? { host: name } : readHost(name)
+  const key = name === '*' ? { host: name } : parseHostOrIp(name)
   // A single name is most often an owner, which would match nothing. `.git` says that it is a repository.
-  const isPath = REPOSITORY_PATTERN.test(path) && (/\/|\*\*/.test(path) || text.endsWith('.git'))
+  const isPath = REPOSITORY_GLOB_SYNTAX.test(path) && (/\/|\*\*/.test(path) || text.endsWith('.git'))
   return 'host' in key && /[.:*]|^localhost$/.test(name) && isPath ? `${key.host}/${path}`.toLowerCase() : undefined
 }

@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
-import { coversGlob } from '../terraform/protocol/glob.ts'
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
-import { findProgram } from '../terraform/protocol/programs.ts'
-import { allowsNoType } from './policy-comparison.ts'
-import { type PolicyRules, parseAnyPattern } from './policy-schema.ts'
+import { isGlobSuperset } from '../terraform/protocol/glob.ts'
+import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
+import { findProgramByAddress } from '../terraform/protocol/programs.ts'
+import { isDenyAllPolicy } from './policy-comparison.ts'
+import { type PolicyRules, parsePolicyAddressPattern } from './policy-schema.ts'
 import type { Config } from './schema.ts'
-import type { KeyPath, Report } from './schema-path.ts'
+import type { ReportConfigProblem, SettingPath } from './schema-path.ts'
 
 const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
 
@@ -15,9 +15,9 @@ const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
  * Reports rules that are valid, but do less than they seem to. `written` is the unparsed settings, because only they
  * show which patterns have no host.
  */
-export function reviewPolicies(config: Config, written: unknown, report: Report): void {
-  const review = (path: KeyPath, rules: PolicyRules): void => {
-    const reportBelow: Report = (below, message) => report([...path, ...below], message)
+export function reportPolicyWarnings(config: Config, written: unknown, report: ReportConfigProblem): void {
+  const review = (path: SettingPath, rules: PolicyRules): void => {
+    const reportBelow: ReportConfigProblem = (below, message) => report([...path, ...below], message)
     reviewHosts(rules, config, reportBelow)
     if (config.parent && (rules.minimumAge > 0 || rules.minimumAgeFor.some(({ age }) => age > 0)))
       report(
@@ -31,7 +31,7 @@ export function reviewPolicies(config: Config, written: unknown, report: Report)
   for (const [name, rules] of Object.entries(config.policies)) {
     const path = ['policies', name]
     review(path, rules)
-    if (!allowsNoType(rules) || isDeepStrictEqual(valueAt(written, path), {})) continue
+    if (!isDenyAllPolicy(rules) || isDeepStrictEqual(valueAt(written, path), {})) continue
     report(
       path,
       `its callers can use nothing, because a named policy denies by default; add "providers: {}", "modules: {}", "git: {}" or "programs: {}" to allow that type, or write "${name}: {}" to block them`,
@@ -39,14 +39,14 @@ export function reviewPolicies(config: Config, written: unknown, report: Report)
   }
 }
 
-function reviewHosts(rules: PolicyRules, config: Config, report: Report): void {
+function reviewHosts(rules: PolicyRules, config: Config, report: ReportConfigProblem): void {
   for (const key of ['providers', 'modules', 'git', 'versions', 'minimumAgeFor', 'signers'] as const) {
     const rule = rules[key] ?? []
     const patterns = 'exclude' in rule ? [...(rule.include ?? []), ...rule.exclude] : rule.map(({ pattern }) => pattern)
     const section = key === 'git' ? 'git' : 'origins'
     for (const pattern of patterns) {
       const [host = ''] = pattern.split('/')
-      if (host === '*' || findProgram(pattern) || isServed(config[section], host)) continue
+      if (host === '*' || findProgramByAddress(pattern) || isServed(config[section], host)) continue
       const hint = host === TERRAFORM ? '; a pattern without a host means that registry' : ''
       const remedy = 'add the host there, correct it, or remove the pattern'
       report([key], `${pattern} matches nothing, because ${host} is not in "${section}"${hint}; ${remedy}`)
@@ -55,8 +55,12 @@ function reviewHosts(rules: PolicyRules, config: Config, report: Report): void {
 }
 
 /** The remedy names OpenTofu's registry, because `*` would extend an allowlist or exception to private registries. */
-function reviewHostless(policy: unknown, report: Report): void {
-  const check = (path: KeyPath, entries: [string, unknown][], parse: (text: string) => string | undefined): void => {
+function reviewHostless(policy: unknown, report: ReportConfigProblem): void {
+  const check = (
+    path: SettingPath,
+    entries: [string, unknown][],
+    parse: (text: string) => string | undefined,
+  ): void => {
     // The registries can have different builds of a provider, signed with different keys.
     const isSigners = path[0] === 'signers'
     const all = entries.map(([text, value]) => {
@@ -69,7 +73,7 @@ function reviewHostless(policy: unknown, report: Report): void {
         ({ pattern, version, value }) =>
           !all.some(
             (other) =>
-              coversGlob(other.pattern, pattern.replace(TERRAFORM, OPENTOFU)) &&
+              isGlobSuperset(other.pattern, pattern.replace(TERRAFORM, OPENTOFU)) &&
               other.version === version &&
               (isSigners || other.value === value || other.pattern === pattern.replace(TERRAFORM, OPENTOFU)),
           ),
@@ -97,13 +101,13 @@ function reviewHostless(policy: unknown, report: Report): void {
     }
   }
   for (const key of ['versions', 'minimumAgeFor', 'signers'])
-    check([key], Object.entries(valueAt(policy, [key]) ?? {}), parseAnyPattern)
+    check([key], Object.entries(valueAt(policy, [key]) ?? {}), parsePolicyAddressPattern)
 }
 
 function isServed(section: object, host: string): boolean {
-  return findOriginKey(Object.keys(section), host) !== undefined
+  return matchConfiguredOrigin(Object.keys(section), host) !== undefined
 }
 
-function valueAt(settings: unknown, path: KeyPath): unknown {
+function valueAt(settings: unknown, path: SettingPath): unknown {
   return path.reduce((parent, key) => Object(parent)[key], settings)
 }

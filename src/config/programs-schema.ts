@@ -1,12 +1,12 @@
 import { z } from 'zod'
 import { PROGRAM_NAMES } from '../terraform/protocol/programs.ts'
-import { baseUrl } from './address-kinds.ts'
-import { entry, flag, type Path } from './value-kinds.ts'
+import { baseUrlSchema } from './address-kinds.ts'
+import { booleanSettingSchema, type FilePathSchema, nullAsEmptySchema } from './value-kinds.ts'
 
 /** Where the programs come from, if not from their vendors. */
-export function programs(path: Path) {
+export function programsSectionSchema(path: FilePathSchema) {
   const source = z.strictObject({
-    url: baseUrl(['https:']).exactOptional().meta({
+    url: baseUrlSchema(['https:']).exactOptional().meta({
       description:
         "Replaces the maker's [release site](origins.md#another-source-or-key). Its credentials go in `hosts`.",
       example: 'https://files.acme.example/terraform/',
@@ -19,7 +19,7 @@ export function programs(path: Path) {
       description: 'CA certificates to trust in addition to the public roots, for this site.',
       example: './acme-ca.pem',
     }),
-    allowPrivateAddresses: flag().prefault(false).describe('Allows private addresses for this site.'),
+    allowPrivateAddresses: booleanSettingSchema().prefault(false).describe('Allows private addresses for this site.'),
   })
-  return entry(z.partialRecord(z.enum(PROGRAM_NAMES), entry(source)))
+  return nullAsEmptySchema(z.partialRecord(z.enum(PROGRAM_NAMES), nullAsEmptySchema(source)))
 }

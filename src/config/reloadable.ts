@@ -1,15 +1,15 @@
 import { isDeepStrictEqual } from 'node:util'
 import { MirrorError } from '../base/errors.ts'
-import { checkAuth } from './auth-rules.ts'
+import { validateAuthConfig } from './auth-rules.ts'
 import type { Config } from './schema.ts'
-import { formatKeyPath } from './schema-path.ts'
+import { formatSettingPath } from './schema-path.ts'
 
 /**
  * The configuration after a reload: the reloadable settings from `loaded`, and all others as at startup. Code receives
  * a reloadable setting as a `Reloadable`.
  * @throws MirrorError `CONFIGURATION` if the new settings conflict with those that stay
  */
-export function takeReloadable(running: Config, loaded: Config): Config {
+export function applyReloadableSettings(running: Config, loaded: Config): Config {
   const { auth, policy, policies, origins, programs, hosts, upstream, verification, installer } = loaded
   const { maxArchiveSize, recheckAfter } = loaded.archives
   const config: Config = {
@@ -36,19 +36,19 @@ export function takeReloadable(running: Config, loaded: Config): Config {
     admin: withOperators(running.admin, loaded.admin),
     log: { ...running.log, level: loaded.log.level },
   }
-  checkAuth(config, (path, message) => {
-    const key = formatKeyPath(path)
+  validateAuthConfig(config, (path, message) => {
+    const key = formatSettingPath(path)
     throw new MirrorError('CONFIGURATION', `${key}: ${message}, and restart the mirror`, { key })
   })
   return config
 }
 
 /** The keys in which two configurations differ, down to the second level: `mode`, `listen.port`. */
-export function listChangedKeys(before: Config, after: Config): string[] {
+export function listChangedSettings(before: Config, after: Config): string[] {
   const settings = differences(before, after).filter(({ key }) => key !== 'accessWarnings')
   return settings.flatMap(({ key, a, b }) =>
     a instanceof Object && b instanceof Object
-      ? differences(a, b).map((inner) => formatKeyPath([key, inner.key]))
+      ? differences(a, b).map((inner) => formatSettingPath([key, inner.key]))
       : [key],
   )
 }

@@ -1,13 +1,13 @@
 import { z } from 'zod'
 
 /** The path of a setting: keys of objects and maps, and indices of lists. */
-export type KeyPath = readonly PropertyKey[]
+export type SettingPath = readonly PropertyKey[]
 
 /** Reports a problem with the setting at `path`. */
-export type Report = (path: KeyPath, message: string) => void
+export type ReportConfigProblem = (path: SettingPath, message: string) => void
 
 /** `origins["registry.acme.example"].token`, with quotes only where a key needs them. */
-export function formatKeyPath(path: KeyPath): string {
+export function formatSettingPath(path: SettingPath): string {
   return path.reduce<string>((text, key) => {
     if (typeof key === 'number') return `${text}[${key}]`
     const name = String(key)
@@ -25,30 +25,32 @@ export function unwrapSchema(schema: z.core.$ZodType): z.core.$ZodType {
 }
 
 /** The schemas that a value may have: the branches of a union, else the one schema. */
-export function schemaBranches(schema: z.core.$ZodType): readonly z.core.$ZodType[] {
+export function listSchemaUnionOptions(schema: z.core.$ZodType): readonly z.core.$ZodType[] {
   const inner = unwrapSchema(schema)
-  return inner instanceof z.ZodUnion ? inner.options.flatMap(schemaBranches) : [inner]
+  return inner instanceof z.ZodUnion ? inner.options.flatMap(listSchemaUnionOptions) : [inner]
 }
 
 /** The keys with their schemas that an object here may have; empty for a record, a list or a scalar. */
-export function schemaKeys(schema: z.core.$ZodType): ReadonlyMap<string, z.core.$ZodType> {
+export function getSchemaProperties(schema: z.core.$ZodType): ReadonlyMap<string, z.core.$ZodType> {
   return new Map(
-    schemaBranches(schema).flatMap((branch) => (branch instanceof z.ZodObject ? Object.entries(branch.shape) : [])),
+    listSchemaUnionOptions(schema).flatMap((branch) =>
+      branch instanceof z.ZodObject ? Object.entries(branch.shape) : [],
+    ),
   )
 }
 
 /** The schema of a record's values; undefined if the schema is no record. */
-export function recordValue(schema: z.core.$ZodType): z.core.$ZodType | undefined {
+export function getRecordValueSchema(schema: z.core.$ZodType): z.core.$ZodType | undefined {
   const inner = unwrapSchema(schema)
   return inner instanceof z.ZodRecord ? inner.valueType : undefined
 }
 
 /** The schema at a path; undefined where the path leaves the schema. */
-export function findSchema(schema: z.core.$ZodType, path: KeyPath): z.core.$ZodType | undefined {
+export function findSchemaAtPath(schema: z.core.$ZodType, path: SettingPath): z.core.$ZodType | undefined {
   const [key, ...rest] = path
   if (key === undefined) return schema
-  const next = schemaKeys(schema).get(String(key)) ?? recordValue(schema) ?? listElement(schema)
-  return next === undefined ? undefined : findSchema(next, rest)
+  const next = getSchemaProperties(schema).get(String(key)) ?? getRecordValueSchema(schema) ?? listElement(schema)
+  return next === undefined ? undefined : findSchemaAtPath(next, rest)
 }
 
 function listElement(schema: z.core.$ZodType): z.core.$ZodType | undefined {
@@ -57,8 +59,8 @@ function listElement(schema: z.core.$ZodType): z.core.$ZodType | undefined {
 }
 
 /** Every key that the schema knows, `*` for the key of a record: `listen.tls.certFile`, `origins.*.token`. */
-export function listKeyPaths(schema: z.core.$ZodType, path: readonly string[] = []): (readonly string[])[] {
-  const value = recordValue(schema)
-  const children = value === undefined ? [...schemaKeys(schema)] : ([['*', value]] as const)
-  return children.flatMap(([key, child]) => [[...path, key], ...listKeyPaths(child, [...path, key])])
+export function listSettingPaths(schema: z.core.$ZodType, path: readonly string[] = []): (readonly string[])[] {
+  const value = getRecordValueSchema(schema)
+  const children = value === undefined ? [...getSchemaProperties(schema)] : ([['*', value]] as const)
+  return children.flatMap(([key, child]) => [[...path, key], ...listSettingPaths(child, [...path, key])])
 }

@@ -1,10 +1,10 @@
 import type { z } from 'zod'
 import { findNearestWord } from './nearest-word.ts'
-import type { KeyPath } from './schema-path.ts'
-import { findSchema, formatKeyPath, schemaBranches, schemaKeys } from './schema-path.ts'
+import type { SettingPath } from './schema-path.ts'
+import { findSchemaAtPath, formatSettingPath, getSchemaProperties, listSchemaUnionOptions } from './schema-path.ts'
 
-export interface Problem {
-  readonly path: KeyPath
+export interface ConfigProblem {
+  readonly path: SettingPath
   /** Has no file position, and never quotes a value. */
   readonly message: string
   /** The message names the key already. */
@@ -14,16 +14,16 @@ export interface Problem {
 type Issue = z.core.$ZodIssue
 
 /** Converts zod's issues, with one problem for each invalid key. */
-export function listProblems(schema: z.core.$ZodType, issues: readonly Issue[]): Problem[] {
+export function listConfigProblems(schema: z.core.$ZodType, issues: readonly Issue[]): ConfigProblem[] {
   return issues.flatMap((issue) => describeIssue(schema, issue, []))
 }
 
-function describeIssue(schema: z.core.$ZodType, issue: Issue, above: KeyPath): Problem[] {
+function describeIssue(schema: z.core.$ZodType, issue: Issue, above: SettingPath): ConfigProblem[] {
   const path = [...above, ...issue.path]
   if (issue.code === 'unrecognized_keys') {
     return issue.keys.map((key) => {
       const unknown = [...path, key]
-      return { path: unknown, message: describeUnknownKey(schema, unknown), namesKey: true }
+      return { path: unknown, message: describeUnknownSetting(schema, unknown), namesKey: true }
     })
   }
   if (issue.code === 'invalid_union') {
@@ -63,13 +63,16 @@ const valueNames: Readonly<Record<string, string>> = {
  * The message for a key that the schema does not have. It says that the key belongs to another form of its section, or
  * suggests the most similar key in that section.
  */
-export function describeUnknownKey(schema: z.core.$ZodType, path: KeyPath): string {
-  const name = formatKeyPath(path)
-  const parent = findSchema(schema, path.slice(0, -1))
-  if (parent !== undefined && schemaKeys(parent).has(String(path.at(-1)))) {
-    const forms = schemaBranches(parent).map((branch) => [...schemaKeys(branch).keys()].join(', '))
+export function describeUnknownSetting(schema: z.core.$ZodType, path: SettingPath): string {
+  const name = formatSettingPath(path)
+  const parent = findSchemaAtPath(schema, path.slice(0, -1))
+  if (parent !== undefined && getSchemaProperties(parent).has(String(path.at(-1)))) {
+    const forms = listSchemaUnionOptions(parent).map((branch) => [...getSchemaProperties(branch).keys()].join(', '))
     return `${name} cannot be combined with the settings next to it; use either { ${forms.filter(Boolean).join(' } or { ')} }`
   }
-  const nearest = findNearestWord(String(path.at(-1)), parent === undefined ? [] : [...schemaKeys(parent).keys()])
+  const nearest = findNearestWord(
+    String(path.at(-1)),
+    parent === undefined ? [] : [...getSchemaProperties(parent).keys()],
+  )
   return `unknown key ${name}${nearest === undefined ? '' : `; did you mean ${JSON.stringify(nearest)}?`}`
 }

@@ -1,26 +1,43 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
-import { findProgramAt } from '../terraform/protocol/programs.ts'
-import { host, hostRecord, mirrorUrl } from './address-kinds.ts'
-import { admin, completeAdmin } from './admin-schema.ts'
-import { checkAuth } from './auth-rules.ts'
-import { auth } from './auth-schema.ts'
-import { checkGitHosts, gitHost } from './git-schema.ts'
-import { readHost, readRegistryHost, readRegistryHostPattern } from './host-key.ts'
-import { listen } from './listen-schema.ts'
-import { expiredKeys, hostCredentials, origin, signatures } from './origin-schema.ts'
-import { policyRules } from './policy-schema.ts'
-import { prefetch } from './prefetch-schema.ts'
-import { programs } from './programs-schema.ts'
-import type { Report } from './schema-path.ts'
-import { shared } from './shared-schema.ts'
-import { checkSidecar, parent } from './sidecar-schema.ts'
-import { tokenName } from './token-schema.ts'
-import { trustedExportKeys } from './trusted-keys-schema.ts'
-import { upstream } from './upstream-schema.ts'
-import { choice, DAY, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
+import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
+import { findProgramByHost } from '../terraform/protocol/programs.ts'
+import { hostMapSchema, hostSchema, mirrorUrlSchema } from './address-kinds.ts'
+import { adminSectionSchema, resolveAdminConfig } from './admin-schema.ts'
+import { validateAuthConfig } from './auth-rules.ts'
+import { authSectionSchema } from './auth-schema.ts'
+import { gitHostSchema, validateGitIncludePatterns } from './git-schema.ts'
+import { parseHostOrIp, parseRegistryHost, parseRegistryHostPattern } from './host-key.ts'
+import { listenSectionSchema } from './listen-schema.ts'
+import {
+  expiredKeyPolicySchema,
+  hostCredentialsSchema,
+  originConfigSchema,
+  signaturePolicySchema,
+} from './origin-schema.ts'
+import { policyRulesSchema } from './policy-schema.ts'
+import { prefetchSectionSchema } from './prefetch-schema.ts'
+import { programsSectionSchema } from './programs-schema.ts'
+import type { ReportConfigProblem } from './schema-path.ts'
+import { sharedBucketSectionSchema } from './shared-schema.ts'
+import { parentSectionSchema, validateSidecarSettings } from './sidecar-schema.ts'
+import { tokenNameSchema } from './token-schema.ts'
+import { trustedExportKeysSchema } from './trusted-keys-schema.ts'
+import { upstreamSectionSchema } from './upstream-schema.ts'
+import {
+  booleanSettingSchema,
+  durationOrOffSchema,
+  durationSettingSchema,
+  enumSettingSchema,
+  type FilePathSchema,
+  filePathSchema,
+  MS_PER_DAY,
+  nonNullSchema,
+  nullAsEmptySchema,
+  optionalSectionSchema,
+  sizeSettingSchema,
+} from './value-kinds.ts'
 
 const HOUR = 3_600_000
 /** Most providers at registry.opentofu.org have no key, and OpenTofu itself accepts them. */
@@ -32,7 +49,7 @@ const DEFAULT_ORIGIN = 'registry.terraform.io'
  * The parsed configuration. Keys are the YAML keys. Times are milliseconds, sizes are bytes, paths are absolute, and
  * host names are normalized by `parseHostname`. Every origin carries the verification rules that apply to it.
  */
-export type Config = z.output<ReturnType<typeof createSchema>> & {
+export type Config = z.output<ReturnType<typeof createConfigSchema>> & {
   /** Not a setting: the warnings of `loadConfig` about access rules, each with its position and remedy. */
   readonly accessWarnings?: readonly string[] | undefined
 }
@@ -40,21 +57,22 @@ export type Config = z.output<ReturnType<typeof createSchema>> & {
 /** What one origin is allowed and how it is reached. */
 export type OriginConfig = Config['origins'][string]
 
-type ParsedSections = z.output<ReturnType<typeof createSections>>
+type ParsedSections = z.output<ReturnType<typeof createConfigSectionsSchema>>
 
 /** The schema of the configuration: `sections`, plus the defaults and rules that involve several of them. */
-export function createSchema(sections: ReturnType<typeof createSections>) {
+export function createConfigSchema(sections: ReturnType<typeof createConfigSectionsSchema>) {
   return sections.transform((config, context) => {
-    const report: Report = (path, message) => context.addIssue({ code: 'custom', path: [...path], message })
+    const report: ReportConfigProblem = (path, message) =>
+      context.addIssue({ code: 'custom', path: [...path], message })
     const registries = Object.keys(config.origins).filter((host) => config.origins[host]?.filesystem === undefined)
     // In-house origins add to the default registries. Only other registries replace them.
     const defaults = registries.length === 0 ? sections.shape.origins.parse(undefined) : {}
     const configured = { ...defaults, ...config.origins }
     checkOriginHosts(configured, config.defaultOrigin, report)
     if (config.listen.dualStack) enableDualStack(config)
-    const admin = completeAdmin(config.admin, config.listen, report)
-    checkAuth(config, report)
-    checkSidecar(config, report)
+    const admin = resolveAdminConfig(config.admin, config.listen, report)
+    validateAuthConfig(config, report)
+    validateSidecarSettings(config, report)
     const mode = config.seed === undefined ? config.mode : 'sealed'
     const stateDir = config.stateDir ?? resolve(config.dataDir, 'state')
     const origins = withVerificationDefaults(configured, config.verification)
@@ -63,16 +81,20 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
   })
 }
 
-function checkOriginHosts(origins: ParsedSections['origins'], defaultOrigin: string | undefined, report: Report): void {
+function checkOriginHosts(
+  origins: ParsedSections['origins'],
+  defaultOrigin: string | undefined,
+  report: ReportConfigProblem,
+): void {
   const hosts = Object.keys(origins)
   for (const [host, { filesystem }] of Object.entries(origins)) {
     if (filesystem === undefined || /^[^*]+\./.test(host)) continue
     report(['origins', host], 'expected one host name with a dot, such as tf.acme.example')
   }
-  for (const host of hosts.filter(findProgramAt)) {
+  for (const host of hosts.filter(findProgramByHost)) {
     report(['origins', host], 'this host is not a registry; to serve its program, add "programs: {}" instead')
   }
-  if (defaultOrigin !== undefined && findOriginKey(hosts, defaultOrigin) === undefined) {
+  if (defaultOrigin !== undefined && matchConfiguredOrigin(hosts, defaultOrigin) === undefined) {
     report(['defaultOrigin'], 'expected one of the origins; name the host under "origins" too')
   }
 }
@@ -104,11 +126,11 @@ function onlyHost([origin, ...others]: readonly string[]): string | undefined {
  * The schema without the rules across sections, so that `schema-path.ts` can walk its shape. Relative paths are
  * resolved against `directory`. `npm run docs` generates docs/configuration.md from the descriptions and examples.
  */
-export function createSections(directory: string) {
-  const path = file(directory)
+export function createConfigSectionsSchema(directory: string) {
+  const path = filePathSchema(directory)
   return z.strictObject({
-    listen: listen(path).describe('Where clients connect.'),
-    publicUrl: mirrorUrl().exactOptional().meta({
+    listen: listenSectionSchema(path).describe('Where clients connect.'),
+    publicUrl: mirrorUrlSchema().exactOptional().meta({
       description:
         'The URL that clients use. It determines the names in the certificate and the URLs in printed client configurations.',
       example: 'https://mirror.example.com/',
@@ -121,7 +143,7 @@ export function createSections(directory: string) {
         'The directory for TLS keys and other private state. Never share it between instances. Default: `state` in `dataDir`.',
       example: '/var/lib/terramirror-state',
     }),
-    mode: choice(['online', 'sealed'])
+    mode: enumSettingSchema(['online', 'sealed'])
       .prefault('online')
       .describe(
         '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket and its credentials service. A mirror with `seed` is always sealed.',
@@ -130,8 +152,8 @@ export function createSections(directory: string) {
       description: 'An export, or a directory of exports, that a [sidecar](sidecar.md) imports before it is ready.',
       example: '/seed',
     }),
-    trustedExportKeys: trustedExportKeys(directory),
-    parent: parent(path)
+    trustedExportKeys: trustedExportKeysSchema(directory),
+    parent: parentSectionSchema(path)
       .exactOptional()
       .describe(
         'Another Terramirror, from which a [sidecar](sidecar.md) fetches everything instead of from the origins.',
@@ -141,80 +163,82 @@ export function createSections(directory: string) {
         'Where a [sidecar](sidecar.md#what-the-runner-gets) writes the CLI and git configuration for its runner, at startup and on each reload. Needs `listen.tls: off` and the default `listen.host`.',
       example: '/terramirror',
     }),
-    defaultOrigin: host(readRegistryHost).exactOptional().meta({
+    defaultOrigin: hostSchema(parseRegistryHost).exactOptional().meta({
       description:
         'The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code, unless that host is an origin itself. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.',
       example: 'registry.terraform.io',
     }),
     origins: originsSchema(path),
-    hosts: hostRecord(readHost, hostCredentials(path))
+    hosts: hostMapSchema(parseHostOrIp, hostCredentialsSchema(path))
       .prefault({})
       .describe('Credentials for other hosts that origins link to (archives, git repositories of modules).'),
-    git: hostRecord(readHost, gitHost())
-      .superRefine(checkGitHosts)
+    git: hostMapSchema(parseHostOrIp, gitHostSchema())
+      .superRefine(validateGitIncludePatterns)
       .prefault({})
       .describe(
         'Git hosts whose repositories are served below `/git/HOST/`, read-only. Their credentials go in `hosts`.',
       ),
-    programs: programs(path)
+    programs: programsSectionSchema(path)
       .optional()
       .describe(
         'Serves [`terraform`, `tofu` and `terragrunt` themselves](origins.md#programs). Off without this section. `programs: {}` serves all three from their makers, and an entry with one of these names changes the source of that program.',
       ),
-    upstream: upstream(path).describe('How the mirror connects to origins.'),
-    freshness: section({
-      versions: time(0, 30 * DAY)
+    upstream: upstreamSectionSchema(path).describe('How the mirror connects to origins.'),
+    freshness: optionalSectionSchema({
+      versions: durationSettingSchema(0, 30 * MS_PER_DAY)
         .prefault('5m')
         .describe(
           'Version lists. The [checksums of a cached provider](operations.md#a-version-that-was-released-again) are checked less often.',
         ),
-      discovery: time(0, 30 * DAY)
+      discovery: durationSettingSchema(0, 30 * MS_PER_DAY)
         .prefault('1h')
         .describe('Service discovery documents.'),
-      notFound: time(0, 60_000).prefault('30s').describe('Responses with the status 404; at most `60s`.'),
+      notFound: durationSettingSchema(0, 60_000)
+        .prefault('30s')
+        .describe('Responses with the status 404; at most `60s`.'),
     }).describe('How long responses from origins are cached before they are requested again.'),
-    archives: section({
-      maxSize: size(1).exactOptional().meta({
+    archives: optionalSectionSchema({
+      maxSize: sizeSettingSchema(1).exactOptional().meta({
         description:
           'The maximum disk space for archives, checksums, signatures and git repositories, including downloads in progress. The least recently used items are evicted to stay below it. Default: no limit.',
         example: '100GB',
       }),
-      minFree: size(1).exactOptional().meta({
+      minFree: sizeSettingSchema(1).exactOptional().meta({
         description:
           'The space to keep free on the disk of `dataDir`, even if other programs fill it. The mirror evicts archives to keep this space free, and rejects downloads that would use it. A single sealed mirror ignores this setting. Default: no limit.',
         example: '5GB',
       }),
-      maxArchiveSize: size(1)
+      maxArchiveSize: sizeSettingSchema(1)
         .prefault('2GB')
         .describe(
           'Larger archives are rejected. For a module, the limit applies to both its packed and its unpacked size.',
         ),
-      recheckAfter: time(0, 3650 * DAY)
+      recheckAfter: durationSettingSchema(0, 3650 * MS_PER_DAY)
         .prefault('24h')
         .describe('A cached archive is hashed again before it is served if the last check is older than this.'),
-      delivery: choice(['verified', 'progressive'])
+      delivery: enumSettingSchema(['verified', 'progressive'])
         .prefault('verified')
         .describe(
           '`verified`: an uncached archive is sent only after it is verified. `progressive`: it is streamed while it downloads, and its last 64 KB are held back until it is verified.',
         ),
-      uncompressed: flag()
+      uncompressed: booleanSettingSchema()
         .prefault(false)
         .describe(
           "Also serves [uncompressed providers](client-configuration.md#faster-installs-on-a-fast-network) at `/providers-uncompressed/`. There, a lock file needs the `h1:` hash of the client's platform, which `terramirror lock` adds.",
         ),
     }).describe('How archives are stored and served.'),
-    prefetch: prefetch()
+    prefetch: prefetchSectionSchema()
       .exactOptional()
       .describe(
         'Fetches new versions of what clients use [before they are requested](operations.md#warming-and-prefetching). Off without this section.',
       ),
-    verification: section({
-      signatures: signatures()
+    verification: optionalSectionSchema({
+      signatures: signaturePolicySchema()
         .prefault('required')
         .describe(
           '`required`: the origin must list signing keys. `whenListed`: if it lists none, checksums are enough.',
         ),
-      expiredKeys: expiredKeys()
+      expiredKeys: expiredKeyPolicySchema()
         .prefault('accept')
         .describe(
           '`accept`: a key is accepted if it was valid at the time of signing. `refuse`: expired keys are rejected.',
@@ -222,73 +246,73 @@ export function createSections(directory: string) {
     }).describe(
       'How providers are verified, unless their origin overrides it. registry.opentofu.org has its own default: `signatures: whenListed`.',
     ),
-    shared: shared(path)
+    shared: sharedBucketSectionSchema(path)
       .exactOptional()
       .describe(
         'High availability: makes this mirror one replica of a [fleet](high-availability.md) that shares an S3 bucket.',
       ),
-    auth: entry(auth(path))
+    auth: nullAsEmptySchema(authSectionSchema(path))
       .optional()
       .describe('Client authentication; see [access](access.md). Without this section, anyone can use the mirror.'),
-    policy: filled(policyRules(), 'rules')
+    policy: nonNullSchema(policyRulesSchema(), 'rules')
       .optional()
       .describe('The global policy, which applies to all clients; see [policies](policies.md).'),
-    policies: entry(z.record(tokenName(), entry(policyRules())))
+    policies: nullAsEmptySchema(z.record(tokenNameSchema(), nullAsEmptySchema(policyRulesSchema())))
       .prefault({})
       .describe(
         'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}`, `git: {}` or `programs: {}` to allow that type.',
       ),
-    strictAccess: flag()
+    strictAccess: booleanSettingSchema()
       .prefault(false)
       .describe(
         'Recommended. [Warnings about access rules](access.md#strict-access) become errors, a credential for this mirror never counts as anonymous, and `exec` does not bypass the mirror for a public registry that a policy hides.',
       ),
-    admin: admin(path),
-    verify: section({
-      every: timeOrOff(HOUR, 3650 * DAY)
+    admin: adminSectionSchema(path),
+    verify: optionalSectionSchema({
+      every: durationOrOffSchema(HOUR, 3650 * MS_PER_DAY)
         .prefault('7d')
         .describe('How often all cached files are hashed again. Damaged files are fetched again. `off` disables this.'),
-      rate: size(1).prefault('50MB').describe('The maximum amount of data to read per second.'),
+      rate: sizeSettingSchema(1).prefault('50MB').describe('The maximum amount of data to read per second.'),
     }).describe('How cached archives are verified in the background; `terramirror verify` does it now.'),
-    history: section({
-      callers: flag()
+    history: optionalSectionSchema({
+      callers: booleanSettingSchema()
         .prefault(true)
         .describe(
           'Record who fetched each version and whose requests were rejected. `false` also deletes earlier records.',
         ),
     }).describe('What the [console](operations.md#who-uses-what) records.'),
-    page: section({
-      catalog: choice(['public', 'all'])
+    page: optionalSectionSchema({
+      catalog: enumSettingSchema(['public', 'all'])
         .prefault('public')
         .describe(
           'What is listed without `auth`. `public`: only items from registry.terraform.io and registry.opentofu.org. `all`: other origins and git repositories too.',
         ),
     }).describe('The [pages for browsers](operations.md#catalog-and-manual).'),
-    installer: section({
-      enabled: flag()
+    installer: optionalSectionSchema({
+      enabled: booleanSettingSchema()
         .prefault(true)
         .describe('Serves `/install.sh` and its files to anyone who can reach the mirror, without credentials.'),
     }).describe('How clients [install the command](install.md#from-a-mirror) from this mirror.'),
-    metrics: section({
-      perProvider: flag()
+    metrics: optionalSectionSchema({
+      perProvider: booleanSettingSchema()
         .prefault(false)
         .describe(
           'Also counts requests and bytes per provider, for up to 200 providers in use. The rest count as `other`.',
         ),
     }).describe('Optional metrics.'),
-    log: section({
-      level: choice(['trace', 'debug', 'info', 'warn', 'error', 'silent'], { warning: 'warn' })
+    log: optionalSectionSchema({
+      level: enumSettingSchema(['trace', 'debug', 'info', 'warn', 'error', 'silent'], { warning: 'warn' })
         .prefault('info')
         .describe('The minimum level to log.'),
-      format: choice(['auto', 'json', 'text'])
+      format: enumSettingSchema(['auto', 'json', 'text'])
         .prefault('auto')
         .describe('`auto`: text on a terminal, otherwise one JSON object per line.'),
     }).describe('Logging, to standard error.'),
   })
 }
 
-function originsSchema(path: Path) {
-  return hostRecord(readRegistryHostPattern, origin(path))
+function originsSchema(path: FilePathSchema) {
+  return hostMapSchema(parseRegistryHostPattern, originConfigSchema(path))
     .refine((origins) => Object.keys(origins).length > 0, {
       error: 'no registry is named, so nothing would be served; name one, or remove this setting to use the defaults',
     })

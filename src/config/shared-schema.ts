@@ -1,16 +1,22 @@
 import { z } from 'zod'
-import { baseUrl } from './address-kinds.ts'
-import { choice, type Path, size, text, time } from './value-kinds.ts'
+import { baseUrlSchema } from './address-kinds.ts'
+import {
+  durationSettingSchema,
+  enumSettingSchema,
+  type FilePathSchema,
+  sizeSettingSchema,
+  textSettingSchema,
+} from './value-kinds.ts'
 
 const HOUR = 3_600_000
 /** Wider than AWS's rules: other servers accept uppercase letters, underscores, and Ceph's `TENANT:BUCKET`. */
 const BUCKET = /^(?!arn:)\w[\w.:-]{0,254}(?:\/(?!\.\.?(?:\/|$))[^/\s\p{Cc}]+)*\/?$/u
 
 /** The bucket of a fleet. `key` is always a list. */
-export type SharedConfig = z.output<ReturnType<typeof shared>>
+export type SharedBucketConfig = z.output<ReturnType<typeof sharedBucketSectionSchema>>
 
 /** The bucket that several replicas share. */
-export function shared(path: Path) {
+export function sharedBucketSectionSchema(path: FilePathSchema) {
   return z.strictObject({
     bucket: z
       .string()
@@ -23,11 +29,11 @@ export function shared(path: Path) {
         'Signs the records in the bucket. It must be the same on all replicas. `terramirror token --key` prints one. In a list, the first key signs and all verify.',
       example: 'at-least-32-random-characters-from-a-secret',
     }),
-    endpoint: baseUrl(['https:', 'http:']).exactOptional().meta({
+    endpoint: baseUrlSchema(['https:', 'http:']).exactOptional().meta({
       description: 'The S3 server, if it is not AWS.',
       example: 'https://s3.acme.example',
     }),
-    addressingStyle: choice(['path', 'virtual']).exactOptional().meta({
+    addressingStyle: enumSettingSchema(['path', 'virtual']).exactOptional().meta({
       description:
         'Whether requests name the bucket in the path or in the host name. Default: `path` with `endpoint`, otherwise `virtual`.',
       example: 'virtual',
@@ -45,40 +51,40 @@ export function shared(path: Path) {
       description: 'A CA for the S3 server and STS, in addition to the public roots and `AWS_CA_BUNDLE`.',
       example: './corporate-ca.pem',
     }),
-    useProxy: choice(['auto', 'always', 'never'])
+    useProxy: enumSettingSchema(['auto', 'always', 'never'])
       .prefault('auto')
       .describe(
         'Whether S3 and STS are reached through `upstream.proxy`. `auto`: if a direct connection fails or is slow.',
       ),
-    encryption: choice(['AES256', 'aws:kms', 'aws:kms:dsse']).exactOptional().meta({
+    encryption: enumSettingSchema(['AES256', 'aws:kms', 'aws:kms:dsse']).exactOptional().meta({
       description: 'The server-side encryption to request with each upload, if the bucket policy requires the header.',
       example: 'aws:kms',
     }),
-    kmsKeyId: text().exactOptional().meta({
+    kmsKeyId: textSettingSchema().exactOptional().meta({
       description: 'The ID, ARN or alias of the KMS key. With it, `encryption` defaults to `aws:kms`.',
       example: 'alias/terramirror',
     }),
-    maxSize: size(1).exactOptional().meta({
+    maxSize: sizeSettingSchema(1).exactOptional().meta({
       description:
         'The maximum total size of the archives in the bucket. The least recently used archives that are not pinned are evicted.',
       example: '500GB',
     }),
-    maxAge: time(1, 3_650 * 24 * HOUR)
+    maxAge: durationSettingSchema(1, 3_650 * 24 * HOUR)
       .exactOptional()
       .meta({
         description:
           'Items that no replica has served for this long are evicted from the bucket, unless they are pinned.',
         example: '180d',
       }),
-    syncEvery: time(1, HOUR)
+    syncEvery: durationSettingSchema(1, HOUR)
       .prefault('5s')
       .describe('How often a replica checks for changes that operators made on other replicas.'),
-    takeoverAfter: time(1, HOUR)
+    takeoverAfter: durationSettingSchema(1, HOUR)
       .prefault('10s')
       .describe(
         'If a replica is silent for this long, another replica takes over its downloads. Its jobs are taken over after three times this period.',
       ),
-    outageTimeout: time(1, HOUR)
+    outageTimeout: durationSettingSchema(1, HOUR)
       .prefault('60s')
       .describe('How long a request for an uncached archive waits while the bucket is down.'),
   })

@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import { mirrorUrl } from './address-kinds.ts'
-import type { Report } from './schema-path.ts'
-import type { Path } from './value-kinds.ts'
+import { mirrorUrlSchema } from './address-kinds.ts'
+import type { ReportConfigProblem } from './schema-path.ts'
+import type { FilePathSchema } from './value-kinds.ts'
 
 /** The mirror from which a sidecar fetches everything. */
-export function parent(path: Path) {
+export function parentSectionSchema(path: FilePathSchema) {
   return z.strictObject({
-    url: mirrorUrl().meta({ description: "The parent's URL.", example: 'https://mirror.example.com/' }),
+    url: mirrorUrlSchema().meta({ description: "The parent's URL.", example: 'https://mirror.example.com/' }),
     caFile: path.exactOptional().meta({
       description: 'CA certificates to trust in addition to the public roots, for the parent.',
       example: './parent-ca.pem',
@@ -23,7 +23,7 @@ interface SidecarSettings extends Partial<Record<'seed' | 'parent' | 'clientConf
 }
 
 /** Reports the settings that contradict `seed`, `parent` or `clientConfigDir`. */
-export function checkSidecar(config: SidecarSettings, report: Report): void {
+export function validateSidecarSettings(config: SidecarSettings, report: ReportConfigProblem): void {
   const { host, port, tls } = config.listen
   if (config.clientConfigDir && (host !== '127.0.0.1' || port === 0 || tls !== 'off'))
     report(

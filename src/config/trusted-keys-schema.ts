@@ -1,9 +1,9 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
-import { filled } from './value-kinds.ts'
+import { nonNullSchema } from './value-kinds.ts'
 
-/** Whether an entry of `trustedExportKeys` is the key itself, and not the path of a file. */
-export function isInlineKey(entry: string): boolean {
+/** Whether an entry of `trustedExportKeysSchema` is the key itself, and not the path of a file. */
+export function isInlinePgpKey(entry: string): boolean {
   return entry.includes('-----BEGIN PGP')
 }
 
@@ -11,16 +11,16 @@ export function isInlineKey(entry: string): boolean {
  * The keys that must have signed an import. An empty value is an error, because it could be taken for "accept
  * everything".
  */
-export function trustedExportKeys(directory: string) {
+export function trustedExportKeysSchema(directory: string) {
   const expected = 'a file with OpenPGP public keys, or an armored public key'
   const entry = z
     .string({ error: `expected ${expected}` })
     .regex(/\S/, { error: `expected ${expected}` })
     .refine((text) => !text.includes('PRIVATE KEY'), { error: 'this is a private key; use gpg --armor --export' })
-    .transform((text) => (isInlineKey(text) ? text : resolve(directory, text)))
+    .transform((text) => (isInlinePgpKey(text) ? text : resolve(directory, text)))
     .meta({ kind: 'path or key' })
   const error = 'no key is listed; list one, or remove this setting to accept unsigned imports'
-  return filled(z.array(entry).min(1, { error }), expected).optional().meta({
+  return nonNullSchema(z.array(entry).min(1, { error }), expected).optional().meta({
     description:
       'Files with public OpenPGP keys, or the armored keys themselves. Every import and seed must be [signed](air-gapped.md#sign-your-exports) by one of these keys. Default: no signature is needed.',
     example: '[./export-keys.asc]',

@@ -16,7 +16,7 @@ const MAX_LENGTH = 64
  * Parses a number and a case-insensitive unit into bytes: `20GB` (powers of 1000), or `20GiB` and `20Gi` (powers of
  * 1024). Undefined for anything else, including the ambiguous `20G` and a number without a unit.
  */
-export function parseSize(text: string): number | undefined {
+export function parseByteSize(text: string): number | undefined {
   if (text.length > MAX_LENGTH) return undefined
   const [, number, prefix = '', binary] = SIZE.exec(text) ?? []
   if (number === undefined) return undefined
@@ -28,7 +28,7 @@ export function parseSize(text: string): number | undefined {
  * Parses a duration into milliseconds: `500ms`, `30s`, `5m` or `5 min`, `24h`, `7d`, `2w`, or several parts, largest
  * first: `1h30m`. Undefined for anything else, including `5M`, which may mean months, and a number without a unit.
  */
-export function parseTime(text: string): number | undefined {
+export function parseDuration(text: string): number | undefined {
   if (text.length > MAX_LENGTH) return undefined
   let sum = 0
   let smallest = Number.POSITIVE_INFINITY
@@ -44,15 +44,15 @@ export function parseTime(text: string): number | undefined {
 }
 
 /** The inverse of `parseDuration`, in the largest unit that leaves no remainder: `3d`, `90m`. */
-export function formatTime(ms: number): string {
+export function formatExactDuration(ms: number): string {
   const [unit, size] = Object.entries(MILLISECONDS).findLast(([, each]) => ms % each === 0) ?? ['ms', 1]
   return `${ms / size}${unit}`
 }
 
 /** The inverse of `parseByteSize`, in the largest unit that leaves no remainder: `20GB`, `512MiB`. */
-export function formatSize(bytes: number): string {
+export function formatExactByteSize(bytes: number): string {
   const units = ['TB', 'TiB', 'GB', 'GiB', 'MB', 'MiB', 'kB', 'KiB']
-  const sizeOf = (unit: string): number => parseSize(`1${unit}`) ?? 1
+  const sizeOf = (unit: string): number => parseByteSize(`1${unit}`) ?? 1
   const unit = units.find((each) => bytes > 0 && bytes % sizeOf(each) === 0) ?? 'B'
   return `${bytes / sizeOf(unit)}${unit}`
 }

@@ -1,28 +1,33 @@
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
-import { findProgram } from '../terraform/protocol/programs.ts'
-import { comparablePath, findRepositoryCall, isRepositoryName } from '../terraform/protocol/repository-address.ts'
-import { matchesRepository } from '../terraform/protocol/repository-patterns.ts'
+import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
+import { findProgramByAddress } from '../terraform/protocol/programs.ts'
+import {
+  isRepositoryName,
+  normalizeRepositoryPath,
+  parseRepositoryModuleCall,
+} from '../terraform/protocol/repository-address.ts'
+import { matchesRepositoryPatterns } from '../terraform/protocol/repository-patterns.ts'
 import type { Config } from './schema.ts'
 
 /**
  * The YAML lines that a configuration needs to serve these providers, modules and repositories. They repeat the
  * existing entries, because listing a registry drops the defaults.
  */
-export function suggestSources({ origins, git }: Config, addresses: Iterable<string>): string[] {
+export function suggestOriginAndGitSettings({ origins, git }: Config, addresses: Iterable<string>): string[] {
   const hosts = Object.keys(origins)
   const includes = new Map(Object.entries(git).map(([host, { include }]) => [host, include]))
   let lacksRepository = false
   for (const address of addresses) {
     if (isRepositoryName(address)) {
-      const repository = findRepositoryCall(address)?.address
+      const repository = parseRepositoryModuleCall(address)?.address
       if (repository === undefined) continue
       const include = includes.get(repository.host) ?? []
-      if (matchesRepository(include, repository, git[repository.host])) continue
-      includes.set(repository.host, [...include, comparablePath(repository.path, { caseSensitive: true })])
+      if (matchesRepositoryPatterns(include, repository, git[repository.host])) continue
+      includes.set(repository.host, [...include, normalizeRepositoryPath(repository.path, { caseSensitive: true })])
       lacksRepository = true
     } else {
       const [host = ''] = address.split('/')
-      if (findProgram(address) === undefined && findOriginKey(hosts, host) === undefined) hosts.push(host)
+      if (findProgramByAddress(address) === undefined && matchConfiguredOrigin(hosts, host) === undefined)
+        hosts.push(host)
     }
   }
   const gitHosts = Array.from(includes, ([host, include]) => `${quote(host)}: { include: ${formatList(include)} }`)

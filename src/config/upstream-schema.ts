@@ -1,33 +1,44 @@
 import { z } from 'zod'
-import { proxy } from './address-kinds.ts'
-import { DAY, flag, type Path, section, size, text, time, wholeNumber } from './value-kinds.ts'
+import { proxySettingSchema } from './address-kinds.ts'
+import {
+  booleanSettingSchema,
+  durationSettingSchema,
+  type FilePathSchema,
+  integerSettingSchema,
+  MS_PER_DAY,
+  optionalSectionSchema,
+  sizeSettingSchema,
+  textSettingSchema,
+} from './value-kinds.ts'
 
 /** How the mirror connects to origins. */
-export function upstream(path: Path) {
-  return section({
-    connectTimeout: time(1, DAY)
+export function upstreamSectionSchema(path: FilePathSchema) {
+  return optionalSectionSchema({
+    connectTimeout: durationSettingSchema(1, MS_PER_DAY)
       .prefault('5s')
       .describe('The time limit for the DNS lookup, the connection and the TLS handshake.'),
-    idleTimeout: time(1, DAY).prefault('60s').describe('How long to wait for a response, or for more of its data.'),
-    minRate: size(0)
+    idleTimeout: durationSettingSchema(1, MS_PER_DAY)
+      .prefault('60s')
+      .describe('How long to wait for a response, or for more of its data.'),
+    minRate: sizeSettingSchema(0)
       .prefault('1kB')
       .describe('A download that is slower than this, per second, is aborted and resumed. `0B` means no limit.'),
-    retries: wholeNumber(0, 20)
+    retries: integerSettingSchema(0, 20)
       .prefault(3)
       .describe(
         'How many times a failed request is retried. The mirror also tries to resume an interrupted download for up to 30 s. `0` disables retrying and resuming.',
       ),
-    concurrency: wholeNumber(1, 10_000)
+    concurrency: integerSettingSchema(1, 10_000)
       .prefault(32)
       .describe(
         'The maximum number of connections to each host of an origin. The limit applies separately to metadata and to archives.',
       ),
-    proxy: proxy().exactOptional().meta({
+    proxy: proxySettingSchema().exactOptional().meta({
       description:
         'An http, https or socks5 proxy, or `off`. Default: the environment variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.',
       example: 'http://user:password@proxy.example:3128',
     }),
-    noProxy: text().exactOptional().meta({
+    noProxy: textSettingSchema().exactOptional().meta({
       description: 'Hosts, domains and networks that bypass the proxy.',
       example: 'localhost,.acme.example,10.0.0.0/8',
     }),
@@ -36,7 +47,7 @@ export function upstream(path: Path) {
         'CA certificates to trust in addition to the public roots, for all origins (TLS-inspecting proxies).',
       example: './corporate-ca.pem',
     }),
-    allowLegacyTls: flag()
+    allowLegacyTls: booleanSettingSchema()
       .prefault(false)
       .describe(
         'Connect to servers and TLS-inspecting firewalls that lack secure renegotiation (RFC 5746). Renegotiation itself is then disabled.',

@@ -1,8 +1,8 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
-import { parseSize, parseTime } from './units.ts'
+import { parseByteSize, parseDuration } from './units.ts'
 
-export const DAY = 86_400_000
+export const MS_PER_DAY = 86_400_000
 
 /*
  * The kinds of values that the configuration has, as zod schemas. No message shows the value itself: it may be a secret
@@ -10,17 +10,17 @@ export const DAY = 86_400_000
  */
 
 /** A section that may be left out, or left empty after its key. */
-export function section<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
-  return entry(z.strictObject(shape)).prefault({})
+export function optionalSectionSchema<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
+  return nullAsEmptySchema(z.strictObject(shape)).prefault({})
 }
 
 /** `key:` with nothing after it means the same as `key: {}`. */
-export function entry<Schema extends z.ZodType>(schema: Schema) {
+export function nullAsEmptySchema<Schema extends z.ZodType>(schema: Schema) {
   return z.preprocess((value) => value ?? {}, schema)
 }
 
 /** Rejects `key:` with no value. Where that would mean "no limit", the file was more likely truncated. */
-export function filled<Schema extends z.ZodType>(schema: Schema, expected: string) {
+export function nonNullSchema<Schema extends z.ZodType>(schema: Schema, expected: string) {
   return z.preprocess((value, context) => {
     if (value === null) context.addIssue({ code: 'custom', message: `this setting has no value; expected ${expected}` })
     return value
@@ -28,7 +28,7 @@ export function filled<Schema extends z.ZodType>(schema: Schema, expected: strin
 }
 
 /** A path, made absolute against `directory`. */
-export function file(directory: string) {
+export function filePathSchema(directory: string) {
   return z
     .string()
     .min(1, { error: 'expected a path' })
@@ -37,14 +37,14 @@ export function file(directory: string) {
     .meta({ kind: 'path' })
 }
 
-export type Path = ReturnType<typeof file>
+export type FilePathSchema = ReturnType<typeof filePathSchema>
 
-export function text() {
+export function textSettingSchema() {
   return z.string().meta({ kind: 'text' })
 }
 
 /** Digits in quotes count too: `${env:PORT}` gives text. */
-export function wholeNumber(minimum: number, maximum: number) {
+export function integerSettingSchema(minimum: number, maximum: number) {
   const error = `expected a whole number from ${minimum} to ${maximum}`
   const fromText = (value: unknown) => (typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value)
   return z
@@ -53,7 +53,7 @@ export function wholeNumber(minimum: number, maximum: number) {
 }
 
 /** Also accepts quoted booleans, and older YAML's yes, no, on and off. */
-export function flag() {
+export function booleanSettingSchema() {
   const fromText = (value: unknown) => {
     if (typeof value !== 'string') return value
     return /^(?:true|yes|on)$/i.test(value) ? true : /^(?:false|no|off)$/i.test(value) ? false : value
@@ -62,7 +62,7 @@ export function flag() {
 }
 
 /** One of these words, ignoring case. `others` are aliases. */
-export function choice<const Words extends readonly [string, ...string[]]>(
+export function enumSettingSchema<const Words extends readonly [string, ...string[]]>(
   words: Words,
   others: Readonly<Record<string, Words[number]>> = {},
 ) {
@@ -75,21 +75,21 @@ export function choice<const Words extends readonly [string, ...string[]]>(
 }
 
 /** Accepts `false` for `off`. They are the same in other programs and in older YAML. */
-export function orFalse<Schema extends z.ZodType>(schema: Schema) {
+export function falseAsOffSchema<Schema extends z.ZodType>(schema: Schema) {
   return z.preprocess((value) => (value === false ? 'off' : value), schema)
 }
 
 /** Milliseconds from text such as `5m`. */
-export function time(minimum: number, maximum: number) {
+export function durationSettingSchema(minimum: number, maximum: number) {
   const expected = 'a time such as 500ms, 30s, 5m, 24h or 7d'
-  return quantity(parseTime, { minimum, maximum }, { expected, explain: explainTime }).meta({ kind: 'time' })
+  return quantity(parseDuration, { minimum, maximum }, { expected, explain: explainTime }).meta({ kind: 'time' })
 }
 
 /** Bytes from text such as `20GB`. */
-export function size(minimum: number) {
+export function sizeSettingSchema(minimum: number) {
   const limits = { minimum, maximum: Number.MAX_SAFE_INTEGER }
   const expected = 'a size such as 500kB, 20MB or 2GiB'
-  return quantity(parseSize, limits, { expected, explain: explainSize }).meta({ kind: 'size' })
+  return quantity(parseByteSize, limits, { expected, explain: explainSize }).meta({ kind: 'size' })
 }
 
 /** What else a time without a clear unit could mean, for the message. */
@@ -123,11 +123,11 @@ function quantity(
 }
 
 function formatLimit(milliseconds: number): string {
-  return milliseconds >= DAY ? `${milliseconds / DAY}d` : `${milliseconds / 1000}s`
+  return milliseconds >= MS_PER_DAY ? `${milliseconds / MS_PER_DAY}d` : `${milliseconds / 1000}s`
 }
 
 /** A bearer token that a header can carry. */
-export function token() {
+export function bearerTokenSchema() {
   return z
     .string({ error: 'expected a token as text; put it in quotes' })
     .regex(/^[\x21-\x7e]+$/, { error: 'expected a token of printable ASCII characters without spaces' })
@@ -135,7 +135,7 @@ export function token() {
 }
 
 /** User and password of HTTP basic authentication. */
-export function basic() {
+export function basicAuthSchema() {
   return z
     .string({ error: "expected 'user:password'" })
     .regex(/^[^:\p{Cc}]+:[^\p{Cc}]*$/u, { error: "expected 'user:password'" })
@@ -143,7 +143,9 @@ export function basic() {
 }
 
 /** A time, or `off`. */
-export function timeOrOff(minimum: number, maximum: number) {
+export function durationOrOffSchema(minimum: number, maximum: number) {
   const error = 'expected off, or a time such as 24h or 7d'
-  return orFalse(z.union([z.literal('off'), time(minimum, maximum)], { error })).meta({ kind: 'time, or `off`' })
+  return falseAsOffSchema(z.union([z.literal('off'), durationSettingSchema(minimum, maximum)], { error })).meta({
+    kind: 'time, or `off`',
+  })
 }

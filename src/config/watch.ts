@@ -8,7 +8,7 @@ const POLL_INTERVAL_MS = 500
  * replace files and links in ways that file events miss. New content must be seen twice in a row. An empty or missing
  * file is probably being written, and is ignored. Never rejects, unless `onChange` does.
  */
-export async function watchFile(
+export async function watchConfigFile(
   { path, text: loaded }: { path: string; text: string },
   onChange: (text: string) => Promise<void>,
   signal: AbortSignal,
@@ -25,6 +25,6 @@ export async function watchFile(
 }
 
 /** True if the file ends with YAML's end marker `...`, which proves that it was not cut off. */
-export function hasEndMarker(text: string): boolean {
+export function hasYamlEndMarker(text: string): boolean {
   return text.trimEnd().endsWith('\n...')
 }

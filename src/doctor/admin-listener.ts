@@ -2,15 +2,15 @@ import { lstat, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { z } from 'zod'
-import { messageOf } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { sendHttp } from '../base/net/http-transport.ts'
-import type { AdminAddress } from '../config/admin-schema.ts'
+import { getErrorMessage } from '../base/errors.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { sendHttpRequest } from '../base/net/http-transport.ts'
+import type { AdminListenAddress } from '../config/admin-schema.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
-import { locateOwnListener } from '../server/startup/health-check.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { judgePort } from './public-listener.ts'
+import { getLocalListenerRequestOptions } from '../server/startup/health-check.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { checkPortAvailable } from './public-listener.ts'
 
 const ReloadStatsSchema = z.object({
   reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
@@ -20,8 +20,11 @@ const ReloadStatsSchema = z.object({
  * Checks that the admin API requires and accepts its token, and reports the last reload. If the mirror is stopped,
  * checks that the admin API could listen.
  */
-export async function checkAdmin(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
-  const report = findingsAbout('admin API')
+export async function checkAdminListener(
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('admin API')
   const { admin } = context.config
   if (admin === 'off') return [report.ok('admin is off')]
   if (context.otherUser !== undefined) return [report.inaccessible(context.config.stateDir, context.otherUser)]
@@ -33,17 +36,17 @@ export async function checkAdmin(context: CheckContext, signal: AbortSignal): Pr
   return [await checkWhileRunning(context, admin.listen, report, signal)].flat()
 }
 
-async function checkWhileStopped(listen: AdminAddress, report: FindingsAbout): Promise<Finding> {
-  if ('port' in listen) return judgePort({ check: 'admin API', key: 'admin.listen', ...listen })
+async function checkWhileStopped(listen: AdminListenAddress, report: FindingFactory): Promise<DoctorFinding> {
+  if ('port' in listen) return checkPortAvailable({ check: 'admin API', key: 'admin.listen', ...listen })
   return report.ok(`${listen.socket} is created when the mirror starts`)
 }
 
 async function checkWhileRunning(
-  { config, env }: CheckContext,
-  listen: AdminAddress,
-  report: FindingsAbout,
+  { config, env }: DoctorContext,
+  listen: AdminListenAddress,
+  report: FindingFactory,
   signal: AbortSignal,
-): Promise<Finding | Finding[]> {
+): Promise<DoctorFinding | DoctorFinding[]> {
   const location = 'socket' in listen ? listen.socket : `${listen.host} port ${listen.port}`
   const configured = config.admin === 'off' ? undefined : config.admin.token
   const file = join(config.stateDir, ADMIN_TOKEN_FILE)
@@ -55,9 +58,9 @@ async function checkWhileRunning(
     )
   }
   try {
-    const target = { ...(await locateOwnListener(config, listen)), path: '/admin/api/v1/stats' }
+    const target = { ...(await getLocalListenerRequestOptions(config, listen)), path: '/admin/api/v1/stats' }
     const request = async (headers = {}) => {
-      const response = await sendHttp(target, { headers, signal })
+      const response = await sendHttpRequest(target, { headers, signal })
       return { status: response.statusCode, body: await json(response).catch(() => undefined) }
     }
     const withoutToken = await request()
@@ -81,7 +84,7 @@ async function checkWhileRunning(
       'The mirror runs with another token: look for a rejected reload in its log, restart it, or use that token.',
     )
   } catch (error) {
-    const reason = errnoOf(error) ?? messageOf(error)
+    const reason = getErrnoCode(error) ?? getErrorMessage(error)
     return report.problem(
       `the mirror is running, but ${location} does not respond: ${reason}`,
       'If admin.listen has changed since the start, restart the mirror. Otherwise see its log.',
@@ -90,7 +93,7 @@ async function checkWhileRunning(
 }
 
 /** Applies the same requirements as the mirror. */
-async function checkSocketDirectory(path: string, report: FindingsAbout): Promise<Finding | undefined> {
+async function checkSocketDirectory(path: string, report: FindingFactory): Promise<DoctorFinding | undefined> {
   const directory = dirname(path)
   const stats = await stat(directory).catch(() => undefined)
   if (stats !== undefined && (stats.mode & 0o022) !== 0) {
@@ -105,8 +108,8 @@ async function checkSocketDirectory(path: string, report: FindingsAbout): Promis
 }
 
 /** Reports the last reload from the `/stats` response. Empty if there has been no reload. */
-function checkLastReload(statistics: unknown): Finding[] {
-  const report = findingsAbout('reload')
+function checkLastReload(statistics: unknown): DoctorFinding[] {
+  const report = createFindingFactory('reload')
   const reload = ReloadStatsSchema.safeParse(statistics).data?.reload
   if (reload === undefined) return []
   const { at, error, needsRestart } = reload

@@ -1,28 +1,28 @@
 import { isJsonObject, type JsonObject } from '../base/json.ts'
 import { splitHostname } from '../terraform/protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
-import type { AccessSubject } from './access/access-checks.ts'
-import { findAuthMode, signIn } from './access/sign-in.ts'
-import { type CachedPackage, listCachedPackages } from './cached-package.ts'
-import type { CheckContext } from './check-context.ts'
-import { errorOf, jsonOf, viewMirror } from './client-view.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { type Login, type MirrorResponse, requestMirror } from './mirror-request.ts'
+import type { AccessCheckInputs } from './access/access-checks.ts'
+import { detectAuthMode, trySignInWithToken } from './access/sign-in.ts'
+import { type SampleCachedPackage, sampleCachedPackages } from './cached-package.ts'
+import type { DoctorContext } from './check-context.ts'
+import { parseErrorResponse, parseProbeResponseJson, probeMirrorUrl } from './client-view.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { type ProbeCredentials, type ProbeResponse, sendProbeRequest } from './mirror-request.ts'
 
 /** Where to request metadata, and with which credentials. Like clients, we request archives without credentials. */
 interface ProbeOptions {
   readonly baseUrl: URL
-  readonly login: Login | undefined
+  readonly login: ProbeCredentials | undefined
   readonly signal: AbortSignal
 }
 
 /** Checks the metadata, an archive and service discovery as clients get them, possibly through a reverse proxy. */
 export async function checkBaseUrl(
-  inputs: AccessSubject,
-  context: CheckContext,
+  inputs: AccessCheckInputs,
+  context: DoctorContext,
   signal: AbortSignal,
-): Promise<readonly Finding[]> {
-  const report = findingsAbout('base URL')
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('base URL')
   const { clientUrl: baseUrl, given, routes } = inputs
   if (baseUrl === undefined) {
     return [
@@ -31,12 +31,15 @@ export async function checkBaseUrl(
       ),
     ]
   }
-  const { findings, isMirror } = await viewMirror(baseUrl, 'base URL', context, signal)
+  const { findings, isMirror } = await probeMirrorUrl(baseUrl, 'base URL', context, signal)
   if (!isMirror) return findings
-  const mode = (await findAuthMode(baseUrl, signal)) ?? 'none'
+  const mode = (await detectAuthMode(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
-  const { login } = token && mode !== 'none' ? await signIn({ mirror: baseUrl, mode, token }, context, signal) : {}
-  const needsToken = findingsAbout('base URL: documents').skipped('they require a valid token; pass --token-file FILE')
+  const { login } =
+    token && mode !== 'none' ? await trySignInWithToken({ mirror: baseUrl, mode, token }, context, signal) : {}
+  const needsToken = createFindingFactory('base URL: documents').skipped(
+    'they require a valid token; pass --token-file FILE',
+  )
   const seen = await Promise.all([
     mode === 'required' && !login ? needsToken : checkProviders({ baseUrl, login, signal }, context),
     checkDiscovery(baseUrl, context, signal),
@@ -45,16 +48,16 @@ export async function checkBaseUrl(
 }
 
 /** The base URL, or else the URL of the mirror that runs on this machine. */
-export function findClientUrl({ config: { listen }, baseUrl, isRunning }: CheckContext): URL | undefined {
+export function findClientFacingUrl({ config: { listen }, baseUrl, isRunning }: DoctorContext): URL | undefined {
   if (baseUrl !== undefined) return baseUrl
   const isLocal = ['127.0.0.1', '::1', '0.0.0.0', '::', 'localhost'].includes(listen.host)
   if (!isRunning || listen.tls === 'off' || listen.port === 0 || !isLocal || 'certFile' in listen.tls) return undefined
   return new URL(`https://localhost:${listen.port}/`)
 }
 
-async function checkProviders(probe: ProbeOptions, context: CheckContext): Promise<readonly Finding[]> {
-  const metadataReport = findingsAbout('base URL: documents')
-  const archiveReport = findingsAbout('base URL: archives')
+async function checkProviders(probe: ProbeOptions, context: DoctorContext): Promise<readonly DoctorFinding[]> {
+  const metadataReport = createFindingFactory('base URL: documents')
+  const archiveReport = createFindingFactory('base URL: archives')
   const cached = await findVisiblePackage(probe, context)
   const isCached = hasPolicies(context) ? 'that this caller may see is cached' : 'is cached'
   const address = cached?.address ?? requestedProvider(context)
@@ -98,21 +101,24 @@ async function checkProviders(probe: ProbeOptions, context: CheckContext): Promi
 }
 
 /** Skips packages that a policy hides from this caller, because their absence says nothing about the proxy. */
-async function findVisiblePackage(probe: ProbeOptions, context: CheckContext): Promise<CachedPackage | undefined> {
-  for await (const cached of listCachedPackages(context.config.dataDir, context.log)) {
+async function findVisiblePackage(
+  probe: ProbeOptions,
+  context: DoctorContext,
+): Promise<SampleCachedPackage | undefined> {
+  for await (const cached of sampleCachedPackages(context.config.dataDir, context.log)) {
     if (!hasPolicies(context)) return cached
     const url = new URL('index.json', getProviderUrl(cached.address, probe))
-    const response = await requestMirror(url, { login: probe.login }, probe.signal)
-    const { versions } = jsonOf(response) ?? {}
+    const response = await sendProbeRequest(url, { login: probe.login }, probe.signal)
+    const { versions } = parseProbeResponseJson(response) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
-      : response.status === 404 && errorOf(response).code !== undefined
+      : response.status === 404 && parseErrorResponse(response).code !== undefined
     if (!isHidden) return cached
   }
   return undefined
 }
 
-function hasPolicies({ config }: CheckContext): boolean {
+function hasPolicies({ config }: DoctorContext): boolean {
   return config.policy !== undefined || Object.keys(config.policies).length > 0
 }
 
@@ -120,7 +126,7 @@ function getProviderUrl({ hostname, namespace, type }: ProviderAddress, { baseUr
   return new URL(`providers/${hostname}/${namespace}/${type}/`, baseUrl)
 }
 
-function requestedProvider({ config, providers, isOffline }: CheckContext): ProviderAddress | undefined {
+function requestedProvider({ config, providers, isOffline }: DoctorContext): ProviderAddress | undefined {
   if (isOffline || config.mode === 'sealed') return undefined
   const [first] = providers.map((text) => parseProviderAddressText(text))
   return first !== undefined && splitHostname(first.hostname).port === undefined ? first : undefined
@@ -134,22 +140,22 @@ function findLinks({ archives }: JsonObject): ReadonlyMap<string, string> {
   return new Map(links.flatMap(([platform, url]) => (typeof url === 'string' ? [[platform, url] as const] : [])))
 }
 
-type MetadataResult = { readonly document: JsonObject } | { readonly finding: Finding }
+type MetadataResult = { readonly document: JsonObject } | { readonly finding: DoctorFinding }
 
 /** Clients accept only status 200 and the media type application/json. */
 async function fetchMetadata(
   url: URL,
-  report: FindingsAbout,
+  report: FindingFactory,
   { login, signal }: ProbeOptions,
 ): Promise<MetadataResult> {
-  const response = await requestMirror(url, { login }, signal)
+  const response = await sendProbeRequest(url, { login }, signal)
   const { status, headers } = response
   const moved = describeRedirect(url, response, report)
   if (moved !== undefined) return { finding: moved }
   if (status !== 200) {
     return {
       finding: report.problem(
-        `${url.href} returned status ${status}: ${errorOf(response).text}`,
+        `${url.href} returned status ${status}: ${parseErrorResponse(response).text}`,
         'See the logs of the mirror and the proxy.',
       ),
     }
@@ -164,7 +170,7 @@ async function fetchMetadata(
     const text = `${url.href} is compressed as ${encoding}, which clients cannot read`
     return { finding: report.problem(text, 'Turn off this compression in the proxy.') }
   }
-  const document = jsonOf(response)
+  const document = parseProbeResponseJson(response)
   if (document !== undefined) return { document }
   return {
     finding: report.problem(
@@ -174,7 +180,11 @@ async function fetchMetadata(
   }
 }
 
-function describeRedirect(url: URL, { status, headers }: MirrorResponse, report: FindingsAbout): Finding | undefined {
+function describeRedirect(
+  url: URL,
+  { status, headers }: ProbeResponse,
+  report: FindingFactory,
+): DoctorFinding | undefined {
   if (status < 300 || status >= 400) return undefined
   const to = (headers.location ?? 'nowhere').replace(/[?#].*$/s, '')
   return report.problem(
@@ -184,10 +194,10 @@ function describeRedirect(url: URL, { status, headers }: MirrorResponse, report:
 }
 
 /** Whether the proxy leaves archives unchanged: length, ranges, no compression. */
-async function checkArchive(url: URL, report: FindingsAbout, signal: AbortSignal): Promise<Finding> {
+async function checkArchive(url: URL, report: FindingFactory, signal: AbortSignal): Promise<DoctorFinding> {
   const remedy = 'Turn off compression and rewriting of archives (.zip) in the proxy.'
-  const head = await requestMirror(url, { method: 'HEAD' }, signal)
-  const whole = await requestMirror(url, { headersOnly: true }, signal)
+  const head = await sendProbeRequest(url, { method: 'HEAD' }, signal)
+  const whole = await sendProbeRequest(url, { headersOnly: true }, signal)
   const moved = describeRedirect(url, whole, report)
   if (moved !== undefined) return moved
   if (whole.status !== 200)
@@ -205,7 +215,7 @@ async function checkArchive(url: URL, report: FindingsAbout, signal: AbortSignal
     const text = `HEAD of an archive returned status ${head.status} and length ${head.headers['content-length'] ?? 'none'}, but GET returned ${whole.headers['content-length']}`
     return report.warning(text, 'Configure the proxy to forward HEAD to the mirror.')
   }
-  const part = await requestMirror(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
+  const part = await sendProbeRequest(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
   if (part.status !== 206) {
     return report.warning(
       `a range request for an archive returned status ${part.status}: interrupted downloads start again from the beginning`,
@@ -218,18 +228,18 @@ async function checkArchive(url: URL, report: FindingsAbout, signal: AbortSignal
 /** Service discovery is needed only for source addresses that begin with the mirror's own host. */
 async function checkDiscovery(
   baseUrl: URL,
-  { config }: CheckContext,
+  { config }: DoctorContext,
   signal: AbortSignal,
-): Promise<readonly Finding[]> {
-  const report = findingsAbout('base URL: service discovery')
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('base URL: service discovery')
   const url = new URL('/.well-known/terraform.json', baseUrl)
   if (config.origins[config.defaultOrigin] === undefined) return [report.skipped('the default origin is not served')]
-  const first = await requestMirror(url, {}, signal)
+  const first = await sendProbeRequest(url, {}, signal)
   // Clients follow the redirect, and resolve service URLs against the final URL.
   const final = first.status >= 300 && first.status < 400 ? (URL.parse(first.headers.location ?? '', url) ?? url) : url
-  const response = final === url ? first : await requestMirror(final, {}, signal)
+  const response = final === url ? first : await sendProbeRequest(final, {}, signal)
   const { status, headers } = response
-  const services = status === 200 ? jsonOf(response) : undefined
+  const services = status === 200 ? parseProbeResponseJson(response) : undefined
   const base = typeof services?.['providers.v1'] === 'string' ? new URL(services['providers.v1'], final) : undefined
   if (base?.href.startsWith(baseUrl.href) && /^application\/json/i.test(headers['content-type'] ?? '')) {
     return [report.ok(`source addresses that begin with ${url.host} lead to the mirror`)]

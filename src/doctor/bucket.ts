@@ -1,24 +1,24 @@
-import { untilAborted } from '../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../base/concurrency/until-aborted.ts'
 import { isMirrorError } from '../base/errors.ts'
-import type { SharedConfig } from '../config/shared-schema.ts'
-import { locateBucket } from '../server/startup/bucket-location.ts'
+import type { SharedBucketConfig } from '../config/shared-schema.ts'
+import { resolveBucketLocation } from '../server/startup/bucket-location.ts'
 import { probeBucket } from '../server/store/bucket/bucket-probe.ts'
-import { FleetKeys } from '../server/store/bucket/fleet-keys.ts'
+import { FleetKeyring } from '../server/store/bucket/fleet-keys.ts'
 import { openS3Bucket } from '../server/store/bucket/s3-bucket.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Tries everything that a replica does with the bucket, on one object that it deletes again. */
-export async function checkBucket(
-  shared: SharedConfig,
-  { config, env, isOffline }: CheckContext,
+export async function checkBucketAccess(
+  shared: SharedBucketConfig,
+  { config, env, isOffline }: DoctorContext,
   signal: AbortSignal,
-): Promise<Finding[]> {
-  const report = findingsAbout('bucket')
+): Promise<DoctorFinding[]> {
+  const report = createFindingFactory('bucket')
   if (isOffline) return [report.skipped('not checked, because of --offline')]
   try {
-    using bucket = openS3Bucket(await locateBucket(shared, config.upstream, env))
-    await untilAborted(probeBucket(bucket, new FleetKeys(shared.key), { join: false }), signal)
+    using bucket = openS3Bucket(await resolveBucketLocation(shared, config.upstream, env))
+    await awaitUnlessAborted(probeBucket(bucket, new FleetKeyring(shared.key), { join: false }), signal)
     return [report.ok(`${bucket.name}: permissions, conditional writes and the key are correct`)]
   } catch (error) {
     if (!isMirrorError(error)) throw error

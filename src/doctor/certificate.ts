@@ -3,19 +3,23 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
-import { readPermittedNames } from '../base/tls/certificate-extensions.ts'
-import { CertificateFiles } from '../base/tls/certificate-files.ts'
-import { canonicalName, isPermitted, listConfiguredNames } from '../base/tls/certificate-names.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { judgeChain } from './go-certificate.ts'
-import { readGoRoots } from './go-roots.ts'
+import { readCaNameConstraints } from '../base/tls/certificate-extensions.ts'
+import { CertificateFileWatcher } from '../base/tls/certificate-files.ts'
+import {
+  isNamePermittedByCa,
+  listRequiredCertificateNames,
+  normalizeCertificateName,
+} from '../base/tls/certificate-names.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { checkCertificateChain } from './go-certificate.ts'
+import { readGoRootCertificates } from './go-roots.ts'
 
 const NEVER_MS = 2 ** 31 - 1
 
 /** Checks that Terraform and OpenTofu would accept the configured or generated certificate. */
-export async function checkCertificate(context: CheckContext): Promise<readonly Finding[]> {
-  const report = findingsAbout('certificate')
+export async function checkConfiguredCertificate(context: DoctorContext): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('certificate')
   const { tls } = context.config.listen
   if (tls === 'off') return [checkPlainHttp(context, report)]
   const { config, otherUser } = context
@@ -28,7 +32,7 @@ export async function checkCertificate(context: CheckContext): Promise<readonly 
   return findings.length > 0 ? findings : [report.ok('clients accept its chain, key, names, validity and strength')]
 }
 
-function checkPlainHttp({ baseUrl, config }: CheckContext, report: FindingsAbout): Finding {
+function checkPlainHttp({ baseUrl, config }: DoctorContext, report: FindingFactory): DoctorFinding {
   if (baseUrl !== undefined) return report.ok(`listen.tls is off: the proxy at ${baseUrl.href} must terminate TLS`)
   if (config.clientConfigDir !== undefined) return report.ok('none is needed, because clients connect over loopback')
   return report.warning(
@@ -45,14 +49,14 @@ interface TlsFiles {
 
 async function checkCertificateFiles(
   files: TlsFiles,
-  context: CheckContext,
-  report: FindingsAbout,
-): Promise<Finding[]> {
+  context: DoctorContext,
+  report: FindingFactory,
+): Promise<DoctorFinding[]> {
   const { certFile } = files
   const loadProblems = await checkFilesLoad(files, context, report)
   const chain = await readCertificates(certFile)
   if (chain.length === 0) return loadProblems
-  const { certificates: roots } = await readGoRoots(context.env)
+  const { certificates: roots } = await readGoRootCertificates(context.env)
   const requirements = {
     names: clientNames(context),
     roots,
@@ -60,13 +64,17 @@ async function checkCertificateFiles(
     nameRemedy: `Reissue ${certFile} with these names, or point clients to a name that it covers.`,
     trustRemedy: 'Give that CA to every client, as docs/client-configuration.md says.',
   }
-  return [...loadProblems, ...(await judgeChain(chain, requirements, report))]
+  return [...loadProblems, ...(await checkCertificateChain(chain, requirements, report))]
 }
 
 /** Reports why the mirror itself would reject the files. */
-async function checkFilesLoad(files: TlsFiles, { log }: CheckContext, report: FindingsAbout): Promise<Finding[]> {
+async function checkFilesLoad(
+  files: TlsFiles,
+  { log }: DoctorContext,
+  report: FindingFactory,
+): Promise<DoctorFinding[]> {
   try {
-    const opened = await CertificateFiles.open({ ...files, log, pollIntervalMs: NEVER_MS })
+    const opened = await CertificateFileWatcher.open({ ...files, log, pollIntervalMs: NEVER_MS })
     await opened[Symbol.asyncDispose]()
     return []
   } catch (error) {
@@ -78,22 +86,22 @@ async function checkFilesLoad(files: TlsFiles, { log }: CheckContext, report: Fi
 }
 
 /** The host names that clients use, according to the configuration. Loopback names say nothing about other machines. */
-function clientNames({ config, baseUrl }: CheckContext): string[] {
+function clientNames({ config, baseUrl }: DoctorContext): string[] {
   const { host, behindTlsProxy } = config.listen
   if (behindTlsProxy) return []
   const isOwn = ['0.0.0.0', '::', '127.0.0.1', '::1', 'localhost'].includes(host)
   const urls = [config.publicUrl, baseUrl?.href].filter((url) => url !== undefined).map((url) => new URL(url).hostname)
-  return [...new Set([...urls, ...(isOwn || urls.length > 0 ? [] : [host])].map(canonicalName))]
+  return [...new Set([...urls, ...(isOwn || urls.length > 0 ? [] : [host])].map(normalizeCertificateName))]
 }
 
-async function checkGeneratedCertificate(context: CheckContext, report: FindingsAbout): Promise<Finding[]> {
+async function checkGeneratedCertificate(context: DoctorContext, report: FindingFactory): Promise<DoctorFinding[]> {
   const { config, baseUrl, now } = context
   const directory = join(config.stateDir, 'tls')
   const { tls, host: listenHost, behindTlsProxy } = config.listen
   const extraNames = typeof tls === 'object' && 'names' in tls ? tls.names : []
   const publicUrl = config.publicUrl === undefined || behindTlsProxy ? {} : { publicUrl: config.publicUrl }
-  const configured = listConfiguredNames({ listenHost, ...publicUrl, names: extraNames })
-  const used = baseUrl === undefined || behindTlsProxy ? [] : [canonicalName(baseUrl.hostname)]
+  const configured = listRequiredCertificateNames({ listenHost, ...publicUrl, names: extraNames })
+  const used = baseUrl === undefined || behindTlsProxy ? [] : [normalizeCertificateName(baseUrl.hostname)]
   const unknown = used.filter((name) => !configured.includes(name))
   const findings = unknown.map((name) =>
     report.problem(
@@ -122,9 +130,9 @@ async function checkGeneratedCertificate(context: CheckContext, report: Findings
   }
   const change = await checkCaPermitsNames(ca, configured, report)
   // Names that were added later are in other certificates, which each start issues.
-  const permitted = await readPermittedNames(chain.find((each) => server.checkIssued(each)) ?? ca)
+  const permitted = await readCaNameConstraints(chain.find((each) => server.checkIssued(each)) ?? ca)
   const requirements = {
-    names: configured.filter((name) => isPermitted(name, permitted)),
+    names: configured.filter((name) => isNamePermittedByCa(name, permitted)),
     roots: [ca],
     now: now(),
     nameRemedy: 'Restart the mirror: it creates a certificate with these names.',
@@ -132,17 +140,17 @@ async function checkGeneratedCertificate(context: CheckContext, report: Findings
     timeRemedy:
       'Correct the clock if it is wrong. Then restart the mirror: it creates certificates that are valid now.',
   }
-  return [...findings, ...change, ...(await judgeChain(chain, requirements, report))]
+  return [...findings, ...change, ...(await checkCertificateChain(chain, requirements, report))]
 }
 
 /** If the CA may not sign for a name, the next start reissues the CA certificate. */
 async function checkCaPermitsNames(
   ca: X509Certificate,
   configured: readonly string[],
-  report: FindingsAbout,
-): Promise<Finding[]> {
-  const permitted = await readPermittedNames(ca)
-  const notPermitted = configured.filter((name) => !isPermitted(name, permitted))
+  report: FindingFactory,
+): Promise<DoctorFinding[]> {
+  const permitted = await readCaNameConstraints(ca)
+  const notPermitted = configured.filter((name) => !isNamePermittedByCa(name, permitted))
   if (notPermitted.length === 0) return []
   return [
     report.warning(

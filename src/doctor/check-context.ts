@@ -1,7 +1,7 @@
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/schema.ts'
 
-export interface CheckContext {
+export interface DoctorContext {
   readonly config: Config
   readonly env: NodeJS.ProcessEnv
   /** The URL at which clients reach the mirror, ending with `/`. Undefined if unknown. */

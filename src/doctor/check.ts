@@ -1,24 +1,24 @@
 import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
-export interface Check {
+export interface DoctorCheck {
   readonly name: string
   /** Changes nothing, and stops when the signal fires. */
-  run(signal: AbortSignal): Promise<readonly Finding[]>
+  run(signal: AbortSignal): Promise<readonly DoctorFinding[]>
 }
 
 /**
  * Runs checks concurrently, each with its own timeout, and returns their findings in the order of the checks. A check
  * that throws or times out becomes a finding, and does not hide the others.
  */
-export async function runChecks(checks: readonly Check[], timeoutMs: number): Promise<Finding[]> {
+export async function runDoctorChecks(checks: readonly DoctorCheck[], timeoutMs: number): Promise<DoctorFinding[]> {
   const findings = await Promise.all(checks.map((check) => runCheck(check, timeoutMs)))
   return findings.flat()
 }
 
-async function runCheck({ name, run }: Check, timeoutMs: number): Promise<readonly Finding[]> {
-  const report = findingsAbout(name)
+async function runCheck({ name, run }: DoctorCheck, timeoutMs: number): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory(name)
   const signal = AbortSignal.timeout(timeoutMs)
   const hanging = 'Check whether the disk or the network is hanging.'
   try {

@@ -1,14 +1,14 @@
 import { access, constants, readdir, stat } from 'node:fs/promises'
 import { isAbsolute } from 'node:path'
-import { errnoOf } from '../base/files/storage-error.ts'
-import type { PlacedText } from '../terraform/hcl/hcl1-values.ts'
-import type { ClientFile } from './client-rule.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import type { StringWithLine } from '../terraform/hcl/hcl1-values.ts'
+import type { LoadedCliConfigFile } from './client-rule.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = findingsAbout('client file')
+const report = createFindingFactory('client file')
 
 /** Checks that the directories named in a CLI configuration exist on this machine and are usable. */
-export async function judgeDirectories(file: ClientFile): Promise<Finding[]> {
+export async function checkCliConfigDirectories(file: LoadedCliConfigFile): Promise<DoctorFinding[]> {
   const { pluginCache, installations } = file.settings
   const [installation] = installations
   const mirrors = installation?.methods.filter(({ kind }) => kind === 'filesystem_mirror') ?? []
@@ -21,7 +21,10 @@ export async function judgeDirectories(file: ClientFile): Promise<Finding[]> {
 }
 
 /** The plugin cache is the only path in which clients expand environment variables. */
-async function checkPluginCache({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
+async function checkPluginCache(
+  { text, line }: StringWithLine,
+  file: LoadedCliConfigFile,
+): Promise<DoctorFinding | undefined> {
   const { env } = file.context
   const directory = text.replace(/\$(?:\{(\w+)\}|(\w+))/g, (_, braced = '', plain = '') => env[braced || plain] ?? '')
   if (directory === '') return undefined
@@ -47,7 +50,10 @@ async function checkPluginCache({ text, line }: PlacedText, file: ClientFile): P
   }
 }
 
-async function checkFilesystemMirror({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
+async function checkFilesystemMirror(
+  { text, line }: StringWithLine,
+  file: LoadedCliConfigFile,
+): Promise<DoctorFinding | undefined> {
   const where = `${file.formatLocation(line)}: the filesystem_mirror ${text}`
   const fault = findPathProblem(text, 'the absolute path')
   if (fault !== undefined) return report.problem(`${where} ${fault.text}`, fault.remedy)
@@ -68,7 +74,10 @@ async function checkFilesystemMirror({ text, line }: PlacedText, file: ClientFil
   )
 }
 
-async function checkDevOverride({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
+async function checkDevOverride(
+  { text, line }: StringWithLine,
+  file: LoadedCliConfigFile,
+): Promise<DoctorFinding | undefined> {
   if (text.includes('$') || (await getDirectoryState(text, constants.R_OK)) !== 'missing') return undefined
   return report.warning(
     `${file.formatLocation(line)}: the directory ${text} of dev_overrides does not exist`,
@@ -103,7 +112,7 @@ async function getDirectoryState(path: string, permissions: number): Promise<'us
     await access(path, permissions)
     return 'usable'
   } catch (error) {
-    return errnoOf(error) === 'ENOENT' ? 'missing' : 'closed'
+    return getErrnoCode(error) === 'ENOENT' ? 'missing' : 'closed'
   }
 }
 

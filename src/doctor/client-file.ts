@@ -1,42 +1,44 @@
 import { readFile, stat } from 'node:fs/promises'
 import { basename, resolve } from 'node:path'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { decodeText } from '../base/files/text-file.ts'
-import { readClientSettings } from '../terraform/hcl/client-settings.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { parseCliConfig } from '../terraform/hcl/client-settings.ts'
 import { FileFault } from '../terraform/hcl/file-fault.ts'
-import { CLIENTS } from '../terraform/protocol/client-configuration.ts'
-import { findRoutes, judgeCredentials } from './access/client-credentials.ts'
-import { withoutCredentials } from './access/url-credentials.ts'
-import type { CheckContext } from './check-context.ts'
-import { judgeDirectories } from './client-directories.ts'
-import { judgeHosts } from './client-hosts.ts'
-import { judgeInstallation } from './client-installation.ts'
-import type { ClientFile } from './client-rule.ts'
-import { viewMirror } from './client-view.ts'
-import { type Finding, findingsAbout } from './finding.ts'
-import { findOtherUser } from './other-user.ts'
+import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
+import { checkClientCredentials, findRoutesToMirror } from './access/client-credentials.ts'
+import { stripUrlCredentials } from './access/url-credentials.ts'
+import type { DoctorContext } from './check-context.ts'
+import { checkCliConfigDirectories } from './client-directories.ts'
+import { checkHostBlocks } from './client-hosts.ts'
+import { checkProviderInstallationBlock } from './client-installation.ts'
+import type { LoadedCliConfigFile } from './client-rule.ts'
+import { probeMirrorUrl } from './client-view.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { findOwnerIfUnreadable } from './other-user.ts'
 
-const report = findingsAbout('client file')
+const report = createFindingFactory('client file')
 
 /** Checks that a CLI configuration, as Terraform and OpenTofu read it, points to this mirror. */
-export async function checkClientFile(
-  cliConfig: ClientFile | Finding,
+export async function checkCliConfigFile(
+  cliConfig: LoadedCliConfigFile | DoctorFinding,
   signal: AbortSignal,
-): Promise<readonly Finding[]> {
+): Promise<readonly DoctorFinding[]> {
   if ('verdict' in cliConfig) return [cliConfig]
   const { path, settings, formatLocation, context } = cliConfig
-  const [installation, hosts] = [judgeInstallation(cliConfig), judgeHosts(cliConfig)]
+  const [installation, hosts] = [checkProviderInstallationBlock(cliConfig), checkHostBlocks(cliConfig)]
   const mirrors = [...new Map([...installation.mirrors, ...hosts.mirrors].map((url) => [url.href, url])).values()]
-  const probes = await Promise.all(mirrors.map((url) => viewMirror(url, `client file: ${url.host}`, context, signal)))
+  const probes = await Promise.all(
+    mirrors.map((url) => probeMirrorUrl(url, `client file: ${url.host}`, context, signal)),
+  )
   const rules = [
     ...(await checkPermissions(cliConfig)),
     ...settings.faults.map(({ line, message }) =>
       report.problem(`${formatLocation(line)}: ${message}`, 'Correct it: clients ignore this part.'),
     ),
-    ...(await judgeDirectories(cliConfig)),
+    ...(await checkCliConfigDirectories(cliConfig)),
     ...installation.findings,
     ...hosts.findings,
-    ...judgeCredentials(cliConfig),
+    ...checkClientCredentials(cliConfig),
   ]
   const noMirrorProblem = report.problem(
     `${path} does not point to a mirror`,
@@ -46,29 +48,33 @@ export async function checkClientFile(
   const all = [
     ...rules,
     ...(pointsToMirror ? [] : [noMirrorProblem]),
-    ...checkMirrorUrls(context, mirrors.map(withoutCredentials)),
+    ...checkMirrorUrls(context, mirrors.map(stripUrlCredentials)),
     ...probes.flatMap(({ findings }) => findings),
   ]
   return rules.length === 0 && pointsToMirror ? [report.ok(`clients accept ${path}`), ...all] : all
 }
 
 /** Reads a CLI configuration. Returns a finding if clients cannot use it. */
-export async function readClientFile(path: string, cwd: string, context: CheckContext): Promise<ClientFile | Finding> {
+export async function loadCliConfigFile(
+  path: string,
+  cwd: string,
+  context: DoctorContext,
+): Promise<LoadedCliConfigFile | DoctorFinding> {
   const file = resolve(cwd, path)
   const formatLocation = (line: number | undefined) => (line === undefined ? path : `${path}:${line}`)
-  const user = await findOtherUser(file)
+  const user = await findOwnerIfUnreadable(file)
   if (user !== undefined) return report.inaccessible(path, user)
   const ignored = 'Clients report an error, ignore the whole file and contact the registries directly.'
   try {
-    const decoded = decodeText(await readFile(file))
+    const decoded = tryDecodeTextFile(await readFile(file))
     if ('problem' in decoded) return report.problem(`${path} ${decoded.problem}`, ignored)
     if (decoded.hasByteOrderMark) {
       const text = `${formatLocation(1)}: the file begins with a byte order mark (BOM), which clients reject`
       return report.problem(text, `Save it as UTF-8 without BOM. ${ignored}`)
     }
     const client = /tofu/i.test(basename(file)) ? 'tofu' : 'terraform'
-    const settings = readClientSettings(decoded.text, client)
-    return { path, absolutePath: file, settings, formatLocation, registry: CLIENTS[client].registry, context }
+    const settings = parseCliConfig(decoded.text, client)
+    return { path, absolutePath: file, settings, formatLocation, registry: TERRAFORM_CLIS[client].registry, context }
   } catch (error) {
     if (error instanceof FileFault) {
       return report.problem(
@@ -76,7 +82,7 @@ export async function readClientFile(path: string, cwd: string, context: CheckCo
         `${ignored} To get a valid one, run: terramirror client-config.`,
       )
     }
-    const reason = errnoOf(error)
+    const reason = getErrnoCode(error)
     if (reason === undefined) throw error
     return report.problem(
       `${path} cannot be read: ${reason}`,
@@ -86,16 +92,16 @@ export async function readClientFile(path: string, cwd: string, context: CheckCo
 }
 
 /** Warns if other users can read a file that contains a token. */
-async function checkPermissions(cliConfig: ClientFile): Promise<Finding[]> {
+async function checkPermissions(cliConfig: LoadedCliConfigFile): Promise<DoctorFinding[]> {
   const { settings, absolutePath: file } = cliConfig
-  const isInUrl = findRoutes(cliConfig).some(({ token, location }) => token?.source === location)
+  const isInUrl = findRoutesToMirror(cliConfig).some(({ token, location }) => token?.source === location)
   const { mode } = await stat(file)
   if ((mode & 0o077) === 0 || !(isInUrl || settings.credentials.some(({ token }) => token))) return []
   return [report.warning(`${file} contains a token, and other users can read it`, `chmod 0600 ${file}`)]
 }
 
 /** Warns about mirror URLs that differ from this mirror's base URL. */
-function checkMirrorUrls({ baseUrl }: CheckContext, mirrors: readonly URL[]): Finding[] {
+function checkMirrorUrls({ baseUrl }: DoctorContext, mirrors: readonly URL[]): DoctorFinding[] {
   if (baseUrl === undefined) return []
   const others = mirrors.filter(({ href }) => href !== baseUrl.href)
   return others.map(({ href }) =>

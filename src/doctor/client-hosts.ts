@@ -1,13 +1,13 @@
-import { unlessInvalid } from '../base/errors.ts'
+import { parseOrUndefined } from '../base/errors.ts'
 import type { HostBlock } from '../terraform/hcl/client-settings.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
-import type { ClientFile, ClientFileFindings } from './client-rule.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { CliConfigFindings, LoadedCliConfigFile } from './client-rule.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = findingsAbout('client file')
+const report = createFindingFactory('client file')
 const SERVICES = { 'providers.v1': 'providers', 'modules.v1': 'modules' } as const
 
-export function judgeHosts(file: ClientFile): ClientFileFindings {
+export function checkHostBlocks(file: LoadedCliConfigFile): CliConfigFindings {
   const results = file.settings.hosts.map((block) => checkHostBlock(block, file))
   return {
     findings: results.flatMap(({ findings }) => findings),
@@ -15,14 +15,17 @@ export function judgeHosts(file: ClientFile): ClientFileFindings {
   }
 }
 
-function checkHostBlock({ label, line, services }: HostBlock, { formatLocation }: ClientFile): ClientFileFindings {
+function checkHostBlock(
+  { label, line, services }: HostBlock,
+  { formatLocation }: LoadedCliConfigFile,
+): CliConfigFindings {
   const where = formatLocation(line)
-  const host = unlessInvalid(() => parseHostname(label))
+  const host = parseOrUndefined(() => parseHostname(label))
   if (host === undefined) {
     const remedy = 'Use the host name of a registry, such as registry.terraform.io.'
     return { findings: [report.problem(`${where}: "${label}" is not a valid host name`, remedy)], mirrors: [] }
   }
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   const mirrors: URL[] = []
   for (const [name, kind] of Object.entries(SERVICES)) {
     const text = services.get(name)?.text
@@ -55,7 +58,7 @@ function checkHostBlock({ label, line, services }: HostBlock, { formatLocation }
 function checkServiceUrl(
   text: string,
   { name, kind, host, where }: { name: string; kind: string; host: string; where: string },
-): URL | Finding | undefined {
+): URL | DoctorFinding | undefined {
   const url = URL.parse(text)
   const isHttp = url !== null && /^https?:$/.test(url.protocol)
   if (!isHttp)

@@ -1,17 +1,22 @@
-import type { Installation, InstallationMethod } from '../terraform/hcl/client-settings.ts'
-import type { PlacedText } from '../terraform/hcl/hcl1-values.ts'
-import { formatPattern, parsePattern, SourceRules, withoutCovered } from '../terraform/hcl/provider-patterns.ts'
+import type { InstallationMethod, ProviderInstallationBlock } from '../terraform/hcl/client-settings.ts'
+import type { StringWithLine } from '../terraform/hcl/hcl1-values.ts'
+import {
+  formatInstallationPattern,
+  InstallationMethodMatcher,
+  parseInstallationPattern,
+  removeRedundantPatterns,
+} from '../terraform/hcl/provider-patterns.ts'
 import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
-import type { ClientFile, ClientFileFindings } from './client-rule.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { CliConfigFindings, LoadedCliConfigFile } from './client-rule.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = findingsAbout('client file')
+const report = createFindingFactory('client file')
 
 /** Checks `provider_installation` against the rules that clients apply silently. */
-export function judgeInstallation(file: ClientFile): ClientFileFindings {
+export function checkProviderInstallationBlock(file: LoadedCliConfigFile): CliConfigFindings {
   const [installation, second] = file.settings.installations
   if (installation === undefined) return { findings: [], mirrors: [] }
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   if (second !== undefined) {
     findings.push(
       report.problem(
@@ -34,7 +39,7 @@ export function judgeInstallation(file: ClientFile): ClientFileFindings {
   return { findings, mirrors: results.flatMap((each) => each.mirrors) }
 }
 
-function checkMirrorUrl({ text, line }: PlacedText, { formatLocation }: ClientFile): ClientFileFindings {
+function checkMirrorUrl({ text, line }: StringWithLine, { formatLocation }: LoadedCliConfigFile): CliConfigFindings {
   const where = formatLocation(line)
   const problem = (fault: string, remedy: string) => ({
     findings: [report.problem(`${where}: ${fault}`, remedy)],
@@ -72,16 +77,22 @@ function checkMirrorUrl({ text, line }: PlacedText, { formatLocation }: ClientFi
   return { findings: query, mirrors: [base] }
 }
 
-function checkPatterns(patterns: readonly PlacedText[], { formatLocation, registry }: ClientFile): Finding[] {
+function checkPatterns(
+  patterns: readonly StringWithLine[],
+  { formatLocation, registry }: LoadedCliConfigFile,
+): DoctorFinding[] {
   return patterns.flatMap(({ text, line }) => {
-    const pattern = parsePattern(text, registry)
+    const pattern = parseInstallationPattern(text, registry)
     if (typeof pattern !== 'string') return []
     const fault = `${formatLocation(line)}: clients reject the pattern ${JSON.stringify(text)}: ${pattern}; they ignore the whole installation method`
     return [report.problem(fault, 'Use a pattern such as "registry.terraform.io/*/*".')]
   })
 }
 
-function checkDevOverrides({ overrides }: Installation, { formatLocation }: ClientFile): Finding[] {
+function checkDevOverrides(
+  { overrides }: ProviderInstallationBlock,
+  { formatLocation }: LoadedCliConfigFile,
+): DoctorFinding[] {
   const [first] = overrides.values()
   if (first === undefined) return []
   const names = [...overrides.keys()].join(', ')
@@ -90,7 +101,10 @@ function checkDevOverrides({ overrides }: Installation, { formatLocation }: Clie
 }
 
 /** Clients merge the versions of all sources, and take a package from the first that has it. */
-function checkMethodOrder(methods: readonly InstallationMethod[], { formatLocation }: ClientFile): Finding[] {
+function checkMethodOrder(
+  methods: readonly InstallationMethod[],
+  { formatLocation }: LoadedCliConfigFile,
+): DoctorFinding[] {
   const network = methods.findIndex(({ kind }) => kind === 'network_mirror')
   if (network < 0) return []
   return methods.flatMap(({ kind, line, include, exclude }, index) => {
@@ -110,12 +124,12 @@ function checkMethodOrder(methods: readonly InstallationMethod[], { formatLocati
 }
 
 /** Whether clients find every provider that the mirror serves, and request it nowhere else. */
-function checkDirectMethod(methods: readonly InstallationMethod[], file: ClientFile): Finding[] {
+function checkDirectMethod(methods: readonly InstallationMethod[], file: LoadedCliConfigFile): DoctorFinding[] {
   const network = methods.find(({ kind }) => kind === 'network_mirror')
   const direct = methods.find(({ kind }) => kind === 'direct')
   if (network === undefined) return []
   const { formatLocation, registry } = file
-  const rules = new SourceRules(registry)
+  const rules = new InstallationMethodMatcher(registry)
   const served = servedOrigins(file).flatMap((host) => rules.sampleProviders(host, methods))
   if (direct === undefined) {
     if (served.every((provider) => methods.some((method) => rules.matches(method, provider)))) return []
@@ -127,13 +141,13 @@ function checkDirectMethod(methods: readonly InstallationMethod[], file: ClientF
   const twice = served.filter((provider) => rules.matches(network, provider) && rules.matches(direct, provider))
   if (twice.length === 0) return []
   const hosts = [...new Set(twice.map(({ hostname }) => hostname))].join(', ')
-  const missing = withoutCovered(twice).map(formatPattern)
+  const missing = removeRedundantPatterns(twice).map(formatInstallationPattern)
   const list = [...direct.exclude.map(({ text }) => text), ...missing].map((pattern) => `"${pattern}"`).join(', ')
   const text = `${formatLocation(direct.line)}: direct does not exclude ${hosts}, which the mirror serves: clients contact the origin too, and fail if they cannot reach it`
   return [report.warning(text, `Write direct { exclude = [${list}] }.`)]
 }
 
 /** Omits wildcard origins, and hosts with a port, which a network mirror cannot serve. */
-function servedOrigins({ context: { config } }: ClientFile): string[] {
+function servedOrigins({ context: { config } }: LoadedCliConfigFile): string[] {
   return Object.keys(config.origins).filter((host) => !host.startsWith('*.') && !host.includes(':'))
 }

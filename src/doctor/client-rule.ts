@@ -1,22 +1,22 @@
-import type { ClientSettings } from '../terraform/hcl/client-settings.ts'
-import type { CheckContext } from './check-context.ts'
-import type { Finding } from './finding.ts'
+import type { ParsedCliConfig } from '../terraform/hcl/client-settings.ts'
+import type { DoctorContext } from './check-context.ts'
+import type { DoctorFinding } from './finding.ts'
 
 /** A CLI configuration (`.terraformrc`, `.tofurc`), as the checks receive it. */
-export interface ClientFile {
+export interface LoadedCliConfigFile {
   /** As the user gave it. */
   readonly path: string
   readonly absolutePath: string
-  readonly settings: ClientSettings
+  readonly settings: ParsedCliConfig
   /** `FILE:LINE`. */
   readonly formatLocation: (line: number | undefined) => string
   /** The default registry, for provider addresses without a host. */
   readonly registry: string
-  readonly context: CheckContext
+  readonly context: DoctorContext
 }
 
-export interface ClientFileFindings {
-  readonly findings: readonly Finding[]
+export interface CliConfigFindings {
+  readonly findings: readonly DoctorFinding[]
   /** The base URLs of the mirrors that the file points to. */
   readonly mirrors: readonly URL[]
 }

@@ -2,29 +2,34 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import { attempt, messageOf } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { getErrorMessage, tryOrUndefined } from '../base/errors.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
-import { bareHostname } from '../base/net/authority.ts'
+import { getUnbracketedHostname } from '../base/net/authority.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
-import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
-import { basicAuthorization, withoutCredentials } from './access/url-credentials.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { judgeChain } from './go-certificate.ts'
-import { readGoRoots } from './go-roots.ts'
-import { createLogin, type MirrorResponse, requestMirror } from './mirror-request.ts'
+import { getTrustDirectory } from '../base/tls/tls-identity.ts'
+import { stripUrlCredentials, toBasicAuthHeader } from './access/url-credentials.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { checkCertificateChain } from './go-certificate.ts'
+import { readGoRootCertificates } from './go-roots.ts'
+import { createProbeCredentials, type ProbeResponse, sendProbeRequest } from './mirror-request.ts'
 
-export interface View {
-  readonly findings: readonly Finding[]
+export interface MirrorProbeResult {
+  readonly findings: readonly DoctorFinding[]
   /** A Terramirror responds there, so further checks can use it. */
   readonly isMirror: boolean
 }
 
 /** Checks that a mirror responds at a base URL, and that clients on this machine would trust its certificate. */
-export async function viewMirror(url: URL, name: string, context: CheckContext, signal: AbortSignal): Promise<View> {
-  const report = findingsAbout(name)
-  const baseUrl = withoutCredentials(url)
+export async function probeMirrorUrl(
+  url: URL,
+  name: string,
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<MirrorProbeResult> {
+  const report = createFindingFactory(name)
+  const baseUrl = stripUrlCredentials(url)
   if (baseUrl.protocol === 'http:') {
     const text = `${baseUrl.href} is plain http, which clients reject for a network mirror`
     return {
@@ -32,13 +37,13 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
       isMirror: false,
     }
   }
-  let response: MirrorResponse
+  let response: ProbeResponse
   try {
     response = await requestHealth(url, context, signal)
   } catch (error) {
     return { findings: [describeConnectionFailure(error, baseUrl, report)], isMirror: false }
   }
-  const trust = await checkTrust(baseUrl, response, context, findingsAbout(`${name}: certificate`))
+  const trust = await checkTrust(baseUrl, response, context, createFindingFactory(`${name}: certificate`))
   const fault = describeResponse(response, baseUrl, report)
   if (fault !== undefined && !(await isBehindGateway(response, baseUrl, signal)))
     return { findings: [...trust, fault], isMirror: false }
@@ -46,27 +51,36 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
 }
 
 /** The mirror responds without credentials, but a reverse proxy may require the credentials in the URL. */
-async function requestHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorResponse> {
-  const health = new URL('healthz', withoutCredentials(url))
-  const response = await requestMirror(health, {}, signal)
+async function requestHealth(url: URL, context: DoctorContext, signal: AbortSignal): Promise<ProbeResponse> {
+  const health = new URL('healthz', stripUrlCredentials(url))
+  const response = await sendProbeRequest(health, {}, signal)
   if (response.status === 200 || url.username + url.password === '') return response
-  return requestMirror(health, { login: await createLogin(basicAuthorization(url), context) }, signal).catch(
-    () => response,
-  )
+  return sendProbeRequest(
+    health,
+    { login: await createProbeCredentials(toBasicAuthHeader(url), context) },
+    signal,
+  ).catch(() => response)
 }
 
 /**
  * A gateway may return 404 for `/healthz`, and forward only the paths that clients use. The error response at one of
  * those paths then identifies the mirror.
  */
-async function isBehindGateway(health: MirrorResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
-  if (health.status !== 404 || errorOf(health).code !== undefined) return false
-  const response = await requestMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
-  return response !== undefined && ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(errorOf(response).code ?? '')
+async function isBehindGateway(health: ProbeResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
+  if (health.status !== 404 || parseErrorResponse(health).code !== undefined) return false
+  const response = await sendProbeRequest(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
+  return (
+    response !== undefined &&
+    ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(parseErrorResponse(response).code ?? '')
+  )
 }
 
-function describeConnectionFailure(error: unknown, { href, hostname, port }: URL, report: FindingsAbout): Finding {
-  const code = errnoOf(error) ?? messageOf(error)
+function describeConnectionFailure(
+  error: unknown,
+  { href, hostname, port }: URL,
+  report: FindingFactory,
+): DoctorFinding {
+  const code = getErrnoCode(error) ?? getErrorMessage(error)
   if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
     return report.problem(
       `${href} speaks plain http, and clients need https`,
@@ -93,17 +107,17 @@ function describeConnectionFailure(error: unknown, { href, hostname, port }: URL
 
 async function checkTrust(
   baseUrl: URL,
-  { chain }: MirrorResponse,
-  context: CheckContext,
-  report: FindingsAbout,
-): Promise<readonly Finding[]> {
+  { chain }: ProbeResponse,
+  context: DoctorContext,
+  report: FindingFactory,
+): Promise<readonly DoctorFinding[]> {
   const { config, env, now } = context
-  const { certificates, problem } = await readGoRoots(env)
+  const { certificates, problem } = await readGoRootCertificates(env)
   const caCertificates = parseCertificates(await readMirrorCa(baseUrl, context))
   // Ignore our CA if the certificate belongs to another mirror.
   const own = caCertificates.filter((each) => chain.some((shown) => shown.checkIssued(each)))
-  const name = bareHostname(baseUrl)
-  const bundle = join(trustDirectoryOf(config), 'ca-bundle.pem')
+  const name = getUnbracketedHostname(baseUrl)
+  const bundle = join(getTrustDirectory(config), 'ca-bundle.pem')
   const setting =
     own.length > 0 && existsSync(bundle)
       ? `export SSL_CERT_FILE=${bundle}`
@@ -116,39 +130,39 @@ async function checkTrust(
     trustRemedy,
     nameRemedy: `Set publicUrl or listen.tls: { auto: true, names: [${name}] }; with your own certificate, reissue it with this name.`,
   }
-  const findings = await judgeChain([...chain, ...own], requirements, report)
+  const findings = await checkCertificateChain([...chain, ...own], requirements, report)
   if (problem !== undefined) findings.push(report.problem(problem, 'Set the variable to a PEM file, or unset it.'))
   return findings.length > 0 ? findings : [report.ok('clients on this machine accept it')]
 }
 
 /** The mirror's CA in PEM, from its file. If this user cannot read that file, fetches the CA from the mirror. */
-async function readMirrorCa(baseUrl: URL, { config, otherUser }: CheckContext): Promise<string> {
-  const request = () => requestMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
+async function readMirrorCa(baseUrl: URL, { config, otherUser }: DoctorContext): Promise<string> {
+  const request = () => sendProbeRequest(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
   const response = otherUser === undefined ? undefined : await request().catch(() => undefined)
   if (response !== undefined) return decode(response)
   return readFile(join(config.stateDir, 'tls', 'ca.pem'), 'utf8').catch(() => '')
 }
 
 function describeResponse(
-  response: MirrorResponse,
+  response: ProbeResponse,
   { href, pathname }: URL,
-  report: FindingsAbout,
-): Finding | undefined {
+  report: FindingFactory,
+): DoctorFinding | undefined {
   const { status, headers } = response
-  if (isHealthy(response)) return undefined
+  if (isHealthyResponse(response)) return undefined
   if (status >= 300 && status < 400) {
     return report.problem(
       `${href} redirects to ${redactLocation(headers.location)}`,
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
-  if (headers['x-request-id'] !== undefined && errorOf(response).code === 'ROUTE_NOT_FOUND') {
+  if (headers['x-request-id'] !== undefined && parseErrorResponse(response).code === 'ROUTE_NOT_FOUND') {
     return report.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
     )
   }
-  if (errorOf(response).code === 'UNAUTHORIZED') {
+  if (parseErrorResponse(response).code === 'UNAUTHORIZED') {
     return report.problem(
       `${href} is the mirror's admin port`,
       'Use its port for clients (listen.port, 8443 by default).',
@@ -168,23 +182,23 @@ function describeResponse(
 }
 
 /** Whether this is what a mirror returns at `/healthz`. */
-export function isHealthy(response: MirrorResponse): boolean {
-  return response.status === 200 && jsonOf(response)?.status === 'ok'
+export function isHealthyResponse(response: ProbeResponse): boolean {
+  return response.status === 200 && parseProbeResponseJson(response)?.status === 'ok'
 }
 
 /** Undoes gzip, as clients do. */
-function decode({ headers, body }: MirrorResponse): string {
-  return attempt(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
+function decode({ headers, body }: ProbeResponse): string {
+  return tryOrUndefined(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
 }
 
 /** Undefined if the body is not a JSON object. */
-export function jsonOf(response: MirrorResponse): JsonObject | undefined {
+export function parseProbeResponseJson(response: ProbeResponse): JsonObject | undefined {
   return parseJsonObject(decode(response))
 }
 
 /** `code` is set only if the error response comes from the mirror. */
-export function errorOf(response: MirrorResponse): { code: string | undefined; text: string } {
-  const { code, error } = jsonOf(response) ?? {}
+export function parseErrorResponse(response: ProbeResponse): { code: string | undefined; text: string } {
+  const { code, error } = parseProbeResponseJson(response) ?? {}
   return {
     code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,
     text: typeof error === 'string' ? error.slice(0, 300) : (response.headers['content-type'] ?? 'no body'),

@@ -2,11 +2,11 @@ import type { Command } from 'commander'
 import { pluralize } from '../base/plural.ts'
 import { addMirrorOptions, chooseMirror } from '../client/commands/mirror-options.ts'
 import { parseBaseUrl } from '../command-line/base-url.ts'
-import { wrongUse } from '../command-line/command-error.ts'
-import { addConfigOptions, type ConfigOptions } from '../command-line/config-options.ts'
+import { usageError } from '../command-line/command-error.ts'
+import { addConfigOptions, type ConfigFileOptions } from '../command-line/config-options.ts'
 import { print, printJson } from '../command-line/terminal/output.ts'
-import { collect } from '../command-line/text-files.ts'
-import type { Finding } from './finding.ts'
+import { collectRepeatedOption } from '../command-line/text-files.ts'
+import type { DoctorFinding } from './finding.ts'
 
 const EXAMPLES = `
 Examples:
@@ -21,7 +21,7 @@ Exit codes:
   0 no problems, possibly warnings   1 problems found   2 usage error
 `
 
-interface Options extends ConfigOptions {
+interface Options extends ConfigFileOptions {
   readonly clientConfig?: string
   readonly tokenFile?: string
   readonly baseUrl?: string
@@ -34,7 +34,7 @@ interface Options extends ConfigOptions {
  * `terramirror doctor` looks for common problems, whether or not the mirror is running. It changes nothing, but may
  * renew a login.
  */
-export function addDoctor(program: Command): void {
+export function addDoctorCommand(program: Command): void {
   const command = addConfigOptions(program.command('doctor'))
   addMirrorOptions(command, 'show what the holder of this token or JWT would see; default: TERRAMIRROR_TOKEN')
     .description('diagnose a mirror or a client, and suggest fixes')
@@ -43,7 +43,7 @@ export function addDoctor(program: Command): void {
     .option(
       '--provider <address>',
       'a provider to request from its origin, HOST/NAMESPACE/TYPE; repeatable',
-      collect,
+      collectRepeatedOption,
       [],
     )
     .option('--offline', 'do not contact origins or OIDC issuers, except for the token of exec', false)
@@ -55,40 +55,40 @@ export function addDoctor(program: Command): void {
 async function runDoctor(options: Options, command: Command): Promise<void> {
   const { config: file, set, clientConfig: clientFile, offline: isOffline, provider: providers, json } = options
   // The checks use parts of the server, which other commands should not load.
-  const { examine, isProviderText } = await import('./examination.ts')
-  if (!providers.every(isProviderText))
-    throw wrongUse('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
+  const { runDiagnostics, isFullProviderAddress } = await import('./examination.ts')
+  if (!providers.every(isFullProviderAddress))
+    throw usageError('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
   const baseUrl = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl)
   const loadOptions = { file, set, cwd: process.cwd(), env: process.env }
   const isFlag = (name: string) => command.getOptionValueSource(name) === 'cli'
   // TERRAMIRROR_TOKEN_FILE is only for the mirror of `exec`.
   const tokenFile = isFlag('tokenFile') ? options.tokenFile : undefined
   const exec = { choose: () => chooseMirror(command), isRequested: isFlag('mirror') || isFlag('local') }
-  const findings = await examine({ ...loadOptions, clientFile, tokenFile, baseUrl, isOffline, providers, exec })
+  const findings = await runDiagnostics({ ...loadOptions, clientFile, tokenFile, baseUrl, isOffline, providers, exec })
   const isHealthy = findings.every(({ verdict }) => verdict !== 'problem')
-  await (json ? printJson({ well: isHealthy, findings }) : print(formatFindings(findings)))
+  await (json ? printJson({ well: isHealthy, findings }) : print(formatDoctorFindings(findings)))
   if (!isHealthy) process.exitCode = 1
 }
 
 function readBaseUrl(text: string): URL {
   const url = parseBaseUrl(text)
-  if (url.username !== '' || url.password !== '') throw wrongUse('--base-url: leave user and password out')
+  if (url.username !== '' || url.password !== '') throw usageError('--base-url: leave user and password out')
   return url
 }
 
-const MARKS: Readonly<Record<Finding['verdict'], string>> = {
+const MARKS: Readonly<Record<DoctorFinding['verdict'], string>> = {
   ok: 'ok     ',
   skipped: '-      ',
   warning: 'warning',
   problem: 'WRONG  ',
 }
 
-export function formatFindings(findings: readonly Finding[]): string {
+export function formatDoctorFindings(findings: readonly DoctorFinding[]): string {
   const lines = findings.map(({ check, verdict, text, remedy }) => {
     const oneLine = (remedy === undefined ? text : `${text.replace(/\.$/, '')}. ${remedy}`).replaceAll(/\s*\n\s*/g, ' ')
     return `${MARKS[verdict]}  ${check}: ${oneLine}\n`
   })
-  const count = (verdict: Finding['verdict']) => findings.filter((each) => each.verdict === verdict).length
+  const count = (verdict: DoctorFinding['verdict']) => findings.filter((each) => each.verdict === verdict).length
   const summary =
     count('problem') === 0 && count('warning') === 0
       ? 'no problems found'

@@ -2,10 +2,10 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
 import { findConfigFile } from '../config/config-file.ts'
-import { type LoadOptions, loadConfig } from '../config/load.ts'
+import { type LoadConfigOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { type Finding, findingsAbout } from './finding.ts'
-import { findOtherUser } from './other-user.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { findOwnerIfUnreadable } from './other-user.ts'
 
 const FIX_ACCESS = 'Make that change, then set "strictAccess: true"; see docs/access.md.'
 const LEAVE_IT = 'If this is intended, no action is needed.'
@@ -13,14 +13,14 @@ const LEAVE_IT = 'If this is intended, no action is needed.'
 /**
  * Loads the configuration as the mirror would, with a finding for each problem. `config` is undefined if that fails.
  */
-export async function readConfigured(
-  options: LoadOptions,
-): Promise<{ readonly config: Config | undefined; readonly findings: readonly Finding[] }> {
-  const report = findingsAbout('configuration')
+export async function loadAndCheckConfig(
+  options: LoadConfigOptions,
+): Promise<{ readonly config: Config | undefined; readonly findings: readonly DoctorFinding[] }> {
+  const report = createFindingFactory('configuration')
   const name = options.file ?? findConfigFile(options.cwd)
   const exists = options.file !== undefined || existsSync(resolve(options.cwd, name))
   const found = exists ? `${name} is valid` : 'there is no config.yaml here, so the defaults apply'
-  const user = await findOtherUser(resolve(options.cwd, name))
+  const user = await findOwnerIfUnreadable(resolve(options.cwd, name))
   if (user !== undefined) {
     const fault = `${name} cannot be read by this user, so nothing can be examined`
     return { config: undefined, findings: [report.problem(fault, `Run as ${user}.`)] }

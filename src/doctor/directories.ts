@@ -1,12 +1,12 @@
 import { constants } from 'node:fs'
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
-import { FORMAT } from '../server/store/disk/data-directory.ts'
-import { findSplit, SPLIT_REMEDY } from '../server/store/disk/file-systems.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { DATA_DIRECTORY_FORMAT } from '../server/store/disk/data-directory.ts'
+import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../server/store/disk/file-systems.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** One of the mirror's directories, with its display name and its setting. */
 interface Directory {
@@ -16,25 +16,30 @@ interface Directory {
 }
 
 /** Whether the two directories exist or can be created, and this user can write to them. */
-export async function checkDirectories({ config: { dataDir, stateDir }, otherUser }: CheckContext): Promise<Finding[]> {
+export async function checkDataAndStateDirectories({
+  config: { dataDir, stateDir },
+  otherUser,
+}: DoctorContext): Promise<DoctorFinding[]> {
   if (otherUser !== undefined) {
     const text = `cannot access ${dataDir} and ${stateDir}; run as ${otherUser}, or change the owner if the mirror is to run as this user`
-    return [findingsAbout('folders').skipped(text)]
+    return [createFindingFactory('folders').skipped(text)]
   }
   const data = await checkDirectory({ name: 'data folder', key: 'dataDir', path: dataDir })
   const format = data.verdict === 'ok' ? await checkFormat(dataDir) : undefined
   const state = await checkDirectory({ name: 'state folder', key: 'stateDir', path: stateDir })
   const exposed = state.verdict === 'ok' ? await checkSecretPermissions(stateDir) : undefined
-  const splits = (await Promise.all([dataDir, stateDir].map(findSplit))).filter((split) => split !== undefined)
+  const splits = (await Promise.all([dataDir, stateDir].map(findCrossDeviceProblem))).filter(
+    (split) => split !== undefined,
+  )
   return [
     format ?? data,
     exposed ?? state,
-    ...splits.map((split) => findingsAbout('folders').warning(split, SPLIT_REMEDY)),
+    ...splits.map((split) => createFindingFactory('folders').warning(split, CROSS_DEVICE_REMEDY)),
   ]
 }
 
-async function checkDirectory({ name, key, path }: Directory): Promise<Finding> {
-  const report = findingsAbout(name)
+async function checkDirectory({ name, key, path }: Directory): Promise<DoctorFinding> {
+  const report = createFindingFactory(name)
   const { found, exists } = await nearestDirectory(path)
   const stats = await stat(found)
   const user = process.geteuid?.()
@@ -44,7 +49,7 @@ async function checkDirectory({ name, key, path }: Directory): Promise<Finding> 
   try {
     await access(found, constants.R_OK | constants.W_OK | constants.X_OK)
   } catch (error) {
-    const errno = errnoOf(error)
+    const errno = getErrnoCode(error)
     if (errno === 'EROFS') {
       return report.problem(`${path} is on a read-only file system`, `Mount it writable, or choose another ${key}.`)
     }
@@ -62,32 +67,32 @@ async function checkDirectory({ name, key, path }: Directory): Promise<Finding> 
 
 async function nearestDirectory(path: string): Promise<{ found: string; exists: boolean }> {
   for (let found = path; ; found = dirname(found)) {
-    const errno = await stat(found).then(() => undefined, errnoOf)
+    const errno = await stat(found).then(() => undefined, getErrnoCode)
     if (errno === undefined || found === dirname(found)) return { found, exists: found === path }
     // The directory that this user may not enter is the one to report.
     if (errno === 'EACCES') return { found: dirname(found), exists: false }
   }
 }
 
-async function checkFormat(dataDir: string): Promise<Finding | undefined> {
+async function checkFormat(dataDir: string): Promise<DoctorFinding | undefined> {
   const text = await readFile(join(dataDir, 'format'), 'utf8').catch(() => undefined)
-  if (text === undefined || text.trim() === String(FORMAT)) return undefined
+  if (text === undefined || text.trim() === String(DATA_DIRECTORY_FORMAT)) return undefined
   const isNumber = /^\d+\s*$/.test(text)
   const found = isNumber ? `format ${text.trim()}` : `a "format" file that contains no number`
   const remedy = isNumber
     ? 'Use the version of the mirror that wrote it'
-    : `Restore the file (its content is ${FORMAT})`
-  const report = findingsAbout('data folder')
+    : `Restore the file (its content is ${DATA_DIRECTORY_FORMAT})`
+  const report = createFindingFactory('data folder')
   return report.problem(
-    `${dataDir} has ${found}, and this version reads format ${FORMAT}`,
+    `${dataDir} has ${found}, and this version reads format ${DATA_DIRECTORY_FORMAT}`,
     `${remedy}, or choose another dataDir.`,
   )
 }
 
 /** The directory contains keys and tokens. */
-async function checkSecretPermissions(stateDir: string): Promise<Finding | undefined> {
+async function checkSecretPermissions(stateDir: string): Promise<DoctorFinding | undefined> {
   const files = [ADMIN_TOKEN_FILE, 'tls/ca-key.pem', 'tls/server-key.pem'].map((name) => join(stateDir, name))
-  const report = findingsAbout('state folder')
+  const report = createFindingFactory('state folder')
   for (const file of files) {
     const stats = await stat(file).catch(() => undefined)
     if (stats === undefined || (stats.mode & 0o077) === 0) continue

@@ -1,26 +1,28 @@
-import { isMirrorError, type MirrorError, messageOf } from '../base/errors.ts'
+import { getErrorMessage, isMirrorError, type MirrorError } from '../base/errors.ts'
 import { type MirrorChoice, openChosenMirror } from '../client/commands/mirror-options.ts'
-import type { OpenMirror } from '../client/mirror-connection.ts'
-import { withoutCredentials } from './access/url-credentials.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { ConnectedMirror } from '../client/mirror-connection.ts'
+import { stripUrlCredentials } from './access/url-credentials.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const FAILURE_REMEDY = 'Until that is corrected, exec, lock and install fail.'
 
 /** Connects as `exec` does, and reports the mirror, CA and credentials used. Does not start the built-in mirror. */
-export async function checkExecMirror(
+export async function checkMirrorUsedByExec(
   choice: MirrorChoice,
   providers: readonly string[],
   signal: AbortSignal,
-): Promise<Finding[]> {
-  const report = findingsAbout('mirror')
+): Promise<DoctorFinding[]> {
+  const report = createFindingFactory('mirror')
   if (choice.kind === 'builtIn') {
     const text = 'exec would use the built-in mirror, which needs no CA or credentials and was not started'
     return [report.skipped(`${text}; --mirror URL or TERRAMIRROR_URL names a team's mirror`)]
   }
-  const name = `${choice.kind === 'team' ? withoutCredentials(choice.url) : choice.session.settings.name} (from ${choice.source})`
-  const warnings: Finding[] = []
+  const name = `${choice.kind === 'team' ? stripUrlCredentials(choice.url) : choice.session.settings.name} (from ${choice.source})`
+  const warnings: DoctorFinding[] = []
   const warn = (text: string) =>
-    warnings.push(findingsAbout('credentials').warning(redact(text), 'Check that the caller is the intended one.'))
+    warnings.push(
+      createFindingFactory('credentials').warning(redact(text), 'Check that the caller is the intended one.'),
+    )
   try {
     using mirror = await openChosenMirror(choice, warn)
     const found = [
@@ -35,7 +37,10 @@ export async function checkExecMirror(
     return [
       report.skipped(`exec would use ${name}`),
       ...warnings,
-      findingsAbout(getCheckName(error)).problem(redact(error.message).replaceAll(/\.?\n/g, '. '), FAILURE_REMEDY),
+      createFindingFactory(getCheckName(error)).problem(
+        redact(error.message).replaceAll(/\.?\n/g, '. '),
+        FAILURE_REMEDY,
+      ),
     ]
   }
 }
@@ -50,8 +55,8 @@ function getCheckName(error: MirrorError): string {
   return error.is('CREDENTIALS_MISSING', 'TOKEN_EXPIRED', 'TOKEN_REFUSED') ? 'credentials' : 'mirror'
 }
 
-function describeConnection({ caSource, tokenSource }: OpenMirror, { protocol }: URL): Finding[] {
-  const [ca, credentials] = [findingsAbout('CA'), findingsAbout('credentials')]
+function describeConnection({ caSource, tokenSource }: ConnectedMirror, { protocol }: URL): DoctorFinding[] {
+  const [ca, credentials] = [createFindingFactory('CA'), createFindingFactory('credentials')]
   return [
     protocol === 'http:'
       ? ca.skipped('the URL is plain http')
@@ -60,23 +65,23 @@ function describeConnection({ caSource, tokenSource }: OpenMirror, { protocol }:
   ]
 }
 
-function describeCaller({ profile, hasCredentials }: OpenMirror): Finding {
+function describeCaller({ profile, hasCredentials }: ConnectedMirror): DoctorFinding {
   const { identity, caller, ignoresToken, origins, git, programs = [] } = profile
   // An older mirror names only identities.
   const unnamed = hasCredentials && !ignoresToken ? 'a caller that the mirror does not name' : 'an anonymous client'
   const withIdentity = `${caller === undefined ? '' : `${caller} with `}the identity ${identity}`
   const who = identity === undefined ? caller && `the token ${caller}` : withIdentity
   const usable = [...origins, ...Object.keys(git).map((host) => `git at ${host}`), ...programs]
-  const report = findingsAbout('caller')
+  const report = createFindingFactory('caller')
   if (usable.length > 0) return report.ok(`${who ?? unnamed}, which may use ${usable.join(', ')}`)
   const text = `${who ?? unnamed}, which may use nothing, so everything bypasses the mirror`
   return report.warning(text, "Ask the mirror's operator about this caller's policy.")
 }
 
-function checkProvider({ connection }: OpenMirror, address: string, signal: AbortSignal): Promise<Finding> {
-  const report = findingsAbout(`provider ${address}`)
+function checkProvider({ connection }: ConnectedMirror, address: string, signal: AbortSignal): Promise<DoctorFinding> {
+  const report = createFindingFactory(`provider ${address}`)
   return connection.fetch(`providers/${address}/index.json`, signal).then(
     () => report.ok('the mirror lists its versions for this caller'),
-    (error: unknown) => report.problem(messageOf(error), "Check the address, or ask the mirror's operator."),
+    (error: unknown) => report.problem(getErrorMessage(error), "Check the address, or ask the mirror's operator."),
   )
 }

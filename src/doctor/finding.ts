@@ -1,27 +1,27 @@
 /** `warning`: works, but should be improved. `skipped`: could not or should not be checked. */
-export type Verdict = 'ok' | 'warning' | 'problem' | 'skipped'
+export type FindingStatus = 'ok' | 'warning' | 'problem' | 'skipped'
 
 /** One line of a check's result. It never contains a secret. */
-export interface Finding {
+export interface DoctorFinding {
   /** What was checked, e.g. `data folder`, `origin registry.acme.example`. */
   readonly check: string
-  readonly verdict: Verdict
+  readonly verdict: FindingStatus
   /** What is right, or what is wrong and why. */
   readonly text: string
   /** What to do about it; given with every warning and problem. */
   readonly remedy?: string
 }
 
-export interface FindingsAbout {
-  ok(text: string): Finding
-  skipped(text: string): Finding
+export interface FindingFactory {
+  ok(text: string): DoctorFinding
+  skipped(text: string): DoctorFinding
   /** The check is skipped because the current user cannot access `path`, but `user` can. */
-  inaccessible(path: string, user: string): Finding
-  warning(text: string, remedy: string): Finding
-  problem(text: string, remedy: string): Finding
+  inaccessible(path: string, user: string): DoctorFinding
+  warning(text: string, remedy: string): DoctorFinding
+  problem(text: string, remedy: string): DoctorFinding
 }
 
-export function findingsAbout(check: string): FindingsAbout {
+export function createFindingFactory(check: string): FindingFactory {
   return {
     ok: (text) => ({ check, verdict: 'ok', text }),
     skipped: (text) => ({ check, verdict: 'skipped', text }),

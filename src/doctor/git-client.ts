@@ -3,15 +3,15 @@ import type { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
-import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
-import { checksOutLfsFiles, LIST_LFS_FILTERS } from '../terraform/protocol/git-lfs.ts'
-import { listGitPrefixes } from '../terraform/protocol/git-rules.ts'
+import { getTrustDirectory } from '../base/tls/tls-identity.ts'
+import { checksOutLfsFiles, LIST_LFS_FILTERS_ARGS } from '../terraform/protocol/git-lfs.ts'
+import { listGitUrlPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
-import { requestMirror } from './mirror-request.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { sendProbeRequest } from './mirror-request.ts'
 
 /** A placeholder for any repository on a host. */
 const SAMPLE_REPOSITORY = 'owner/name.git'
@@ -19,24 +19,24 @@ const SAMPLE_REPOSITORY = 'owner/name.git'
 type Git = (...args: string[]) => Promise<string>
 
 /** Checks that git is installed, and that git on this machine fetches the served repositories from the mirror. */
-export async function checkGitClient(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
+export async function checkGitClient(context: DoctorContext, signal: AbortSignal): Promise<readonly DoctorFinding[]> {
   const { config, baseUrl, env } = context
   const git = async (...args: string[]): Promise<string> =>
     (await promisify(execFile)('git', args, { env, signal })).stdout.trim()
-  const report = findingsAbout('git')
+  const report = createFindingFactory('git')
   try {
     const problem = findGitVersionProblem(await git('--version'))
     if (problem !== undefined) return [report.problem(problem, "Install a newer git on the mirror's machine.")]
   } catch (error) {
     signal.throwIfAborted()
-    const fault = `git cannot be run (${errnoOf(error) ?? 'it failed'}), so no repository can be served`
+    const fault = `git cannot be run (${getErrnoCode(error) ?? 'it failed'}), so no repository can be served`
     return [report.problem(fault, "Install git on the mirror's machine.")]
   }
   const mirror = baseUrl?.href ?? `https://localhost:${config.listen.port}/`
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   for (const host of Object.keys(config.git)) findings.push(await checkHost(git, host, { mirror, signal }, context))
   const usesMirror = findings.some(({ verdict }) => verdict !== 'skipped')
-  if (usesMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS), env)) {
+  if (usesMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS_ARGS), env)) {
     const fault = 'git-lfs is active on this machine, so `init` fails for repositories with files in LFS'
     findings.push(report.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
   }
@@ -47,11 +47,11 @@ async function checkHost(
   git: Git,
   host: string,
   { mirror, signal }: { mirror: string; signal: AbortSignal },
-  context: CheckContext,
-): Promise<Finding> {
-  const report = findingsAbout(`git: ${host}`)
+  context: DoctorContext,
+): Promise<DoctorFinding> {
+  const report = createFindingFactory(`git: ${host}`)
   const mirrorPrefix = `${mirror}git/${host}/`
-  const forms = listGitPrefixes(context.config.git).flatMap((rule) => (rule.host === host ? [rule.prefix] : []))
+  const forms = listGitUrlPrefixes(context.config.git).flatMap((rule) => (rule.host === host ? [rule.prefix] : []))
   const { targets, bypassing } = await findTargets(git, forms)
   if (targets.length === 0)
     return report.skipped(
@@ -86,18 +86,18 @@ async function checkHost(
 /** Describes what is wrong with git's CA file. `file` is empty if none is set. */
 async function findCaFileProblem(
   file: string,
-  { config, baseUrl }: CheckContext,
+  { config, baseUrl }: DoctorContext,
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const hasOwnCa = config.listen.tls !== 'off' && 'auto' in config.listen.tls
   if (file === '') return hasOwnCa ? 'is not set' : undefined
   const pem = await readFile(file, 'utf8').catch((error: Error) => error)
-  if (pem instanceof Error) return `names ${file}, which cannot be read (${errnoOf(pem)})`
-  const [own] = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
+  if (pem instanceof Error) return `names ${file}, which cannot be read (${getErrnoCode(pem)})`
+  const [own] = await readCertificates(join(getTrustDirectory(config), 'ca.pem'))
   if (!hasOwnCa || own === undefined) return undefined
   const trusted = parseCertificates(pem)
   if (trusted.some(({ raw }) => raw.equals(own.raw))) return undefined
-  const response = baseUrl && (await requestMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
+  const response = baseUrl && (await sendProbeRequest(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
   const chain = response?.chain ?? (await readCertificates(join(config.stateDir, 'tls', 'server.pem')))
   const chainsTo = (ca: X509Certificate) => chain.some((each) => each.checkIssued(ca))
   // An earlier certificate of the mirror's CA is fine. A reverse proxy may present a certificate from another CA.

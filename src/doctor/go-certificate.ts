@@ -1,9 +1,9 @@
 import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
-import { attempt } from '../base/errors.ts'
-import { readAlternativeNames, readPermittedNames } from '../base/tls/certificate-extensions.ts'
-import { canonicalName, isPermitted } from '../base/tls/certificate-names.ts'
-import type { Finding, FindingsAbout } from './finding.ts'
+import { tryOrUndefined } from '../base/errors.ts'
+import { readCaNameConstraints, readSubjectAltNames } from '../base/tls/certificate-extensions.ts'
+import { isNamePermittedByCa, normalizeCertificateName } from '../base/tls/certificate-names.ts'
+import type { DoctorFinding, FindingFactory } from './finding.ts'
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1'
 const ANY_USAGE = '2.5.29.37.0'
@@ -16,7 +16,7 @@ const RECOMMENDED_RSA_BITS = 2048
 const MAX_RSA_BITS = 8192
 const MAX_DEPTH = 8
 
-export interface ChainDemands {
+export interface CertificateChainRequirements {
   /** Names and addresses that clients use. */
   readonly names: readonly string[]
   /** The CAs that clients trust. */
@@ -34,11 +34,11 @@ export interface ChainDemands {
  * Reports why Terraform and OpenTofu would reject a server's chain, given leaf first. They apply Go's rules: no common
  * names, no incomplete chains, no SHA-1. Empty if they would accept the chain.
  */
-export async function judgeChain(
+export async function checkCertificateChain(
   chain: readonly X509Certificate[],
-  requirements: ChainDemands,
-  report: FindingsAbout,
-): Promise<Finding[]> {
+  requirements: CertificateChainRequirements,
+  report: FindingFactory,
+): Promise<DoctorFinding[]> {
   const [leaf] = chain
   if (leaf === undefined)
     return [report.problem('there is no certificate', 'Use a file with a certificate chain in PEM format.')]
@@ -53,8 +53,12 @@ export async function judgeChain(
   ]
 }
 
-async function checkNames(leaf: X509Certificate, { names, nameRemedy }: ChainDemands, report: FindingsAbout) {
-  const own = await readAlternativeNames(leaf)
+async function checkNames(
+  leaf: X509Certificate,
+  { names, nameRemedy }: CertificateChainRequirements,
+  report: FindingFactory,
+) {
+  const own = await readSubjectAltNames(leaf)
   if (own.length === 0) {
     const common = /^CN=(.*)$/m.exec(leaf.subject)?.[1] ?? ''
     const text = `the certificate has no subject alternative names; Go does not look at its common name (${common})`
@@ -67,14 +71,14 @@ async function checkNames(leaf: X509Certificate, { names, nameRemedy }: ChainDem
 
 /** Matches like Go. A wildcard must be the whole first label, and matches one label. IP addresses match exactly. */
 function covers(pattern: string, name: string): boolean {
-  const [own, requested] = [canonicalName(pattern), canonicalName(name)]
+  const [own, requested] = [normalizeCertificateName(pattern), normalizeCertificateName(name)]
   if (own === requested) return true
   if (!own.startsWith('*.') || isIP(requested) !== 0) return false
   const dot = requested.indexOf('.')
   return dot > 0 && requested.slice(dot) === own.slice(1)
 }
 
-function checkKeyUsage(leaf: X509Certificate, report: FindingsAbout): Finding[] {
+function checkKeyUsage(leaf: X509Certificate, report: FindingFactory): DoctorFinding[] {
   const usages: readonly string[] | undefined = leaf.keyUsage
   if (usages === undefined || usages.length === 0 || usages.includes(SERVER_AUTH) || usages.includes(ANY_USAGE))
     return []
@@ -85,10 +89,10 @@ function checkKeyUsage(leaf: X509Certificate, report: FindingsAbout): Finding[] 
 function checkStrength(
   certificate: X509Certificate,
   roots: readonly X509Certificate[],
-  report: FindingsAbout,
-): Finding[] {
+  report: FindingFactory,
+): DoctorFinding[] {
   const name = describeCertificate(certificate)
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   // Clients do not verify the signature of a trusted root.
   const isRoot = roots.some(({ raw }) => raw.equals(certificate.raw)) || certificate.checkIssued(certificate)
   const algorithm = certificate.signatureAlgorithm ?? ''
@@ -109,9 +113,9 @@ function checkStrength(
 
 function checkValidity(
   certificate: X509Certificate,
-  { now, timeRemedy }: ChainDemands,
-  report: FindingsAbout,
-): Finding[] {
+  { now, timeRemedy }: CertificateChainRequirements,
+  report: FindingFactory,
+): DoctorFinding[] {
   const { validFromDate: from, validToDate: to } = certificate
   const name = describeCertificate(certificate)
   if (from > now) {
@@ -137,12 +141,16 @@ function checkValidity(
 }
 
 /** Go checks every name in the certificate against each CA's constraints, not only the name in use. */
-async function checkNameConstraints(leaf: X509Certificate, issuers: readonly X509Certificate[], report: FindingsAbout) {
-  const findings: Finding[] = []
-  const names = await readAlternativeNames(leaf)
+async function checkNameConstraints(
+  leaf: X509Certificate,
+  issuers: readonly X509Certificate[],
+  report: FindingFactory,
+) {
+  const findings: DoctorFinding[] = []
+  const names = await readSubjectAltNames(leaf)
   for (const issuer of issuers) {
-    const permitted = await readPermittedNames(issuer)
-    const notPermitted = names.filter((name) => !isPermitted(canonicalName(name), permitted))
+    const permitted = await readCaNameConstraints(issuer)
+    const notPermitted = names.filter((name) => !isNamePermittedByCa(normalizeCertificateName(name), permitted))
     if (notPermitted.length === 0) continue
     const text = `${describeCertificate(issuer)} is not allowed to sign for ${notPermitted.join(', ')} (its name constraints), so Go rejects the whole certificate`
     const remedy =
@@ -171,7 +179,11 @@ function findPath(chain: readonly X509Certificate[], roots: readonly X509Certifi
   return { path, end: { kind: 'trusted' } as PathEnd }
 }
 
-function checkTrustAnchor(end: PathEnd, { trustRemedy }: ChainDemands, report: FindingsAbout): Finding[] {
+function checkTrustAnchor(
+  end: PathEnd,
+  { trustRemedy }: CertificateChainRequirements,
+  report: FindingFactory,
+): DoctorFinding[] {
   if (end.kind === 'trusted') return []
   const issuer = oneLine(end.last.issuer)
   if (end.kind === 'untrusted') {
@@ -183,7 +195,7 @@ function checkTrustAnchor(end: PathEnd, { trustRemedy }: ChainDemands, report: F
 }
 
 function hasIssued(issuer: X509Certificate, certificate: X509Certificate): boolean {
-  return attempt(() => certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) ?? false
+  return tryOrUndefined(() => certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) ?? false
 }
 
 function describeCertificate({ subject, subjectAltName }: X509Certificate): string {

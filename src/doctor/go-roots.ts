@@ -16,7 +16,7 @@ const DIRECTORIES = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 const MAX_FILES = 2_000
 
 /** What a Go program trusts here, and what is wrong with `SSL_CERT_FILE`, if anything is. */
-export interface GoRoots {
+export interface GoRootCertificates {
   readonly certificates: readonly X509Certificate[]
   readonly problem: string | undefined
 }
@@ -25,7 +25,7 @@ export interface GoRoots {
  * The certificates that Terraform and OpenTofu trust on this machine with this environment. `SSL_CERT_FILE` replaces
  * the system's file, and the colon-separated `SSL_CERT_DIR` replaces its directories.
  */
-export async function readGoRoots(env: NodeJS.ProcessEnv): Promise<GoRoots> {
+export async function readGoRootCertificates(env: NodeJS.ProcessEnv): Promise<GoRootCertificates> {
   const given = env.SSL_CERT_FILE
   const texts: string[] = []
   let problem: string | undefined

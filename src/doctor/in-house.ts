@@ -1,34 +1,34 @@
 import { tmpdir } from 'node:os'
 import { isMirrorError } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 import { openOriginDirectory } from '../server/in-house/origin.ts'
-import { checkModuleTree, checkProviderRelease } from '../server/in-house/release-check.ts'
-import type { FileProblem, ModuleRelease } from '../server/in-house/releases.ts'
-import { moduleLimits } from '../server/startup/origin-upstreams.ts'
-import { DiskWorkspaces } from '../server/store/disk/workspaces.ts'
+import { checkProviderRelease, findBrokenModuleLinks } from '../server/in-house/release-check.ts'
+import type { InHouseModuleRelease, OriginFileProblem } from '../server/in-house/releases.ts'
+import { getModuleSizeLimits } from '../server/startup/origin-upstreams.ts'
+import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress } from '../terraform/protocol/item-address.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 
 type OpenedDirectory = Awaited<ReturnType<typeof openOriginDirectory>>
 
 /** Reads an in-house origin's directory as the mirror does, and verifies as many releases as time allows. */
 export async function checkInHouseOrigin(
   hostname: Hostname,
-  { config }: CheckContext,
+  { config }: DoctorContext,
   signal: AbortSignal,
-): Promise<Finding[]> {
-  const report = findingsAbout(`origin ${hostname}`)
-  const findings: Finding[] = []
-  const addProblem = ({ path, level, text, remedy }: FileProblem): void =>
+): Promise<DoctorFinding[]> {
+  const report = createFindingFactory(`origin ${hostname}`)
+  const findings: DoctorFinding[] = []
+  const addProblem = ({ path, level, text, remedy }: OriginFileProblem): void =>
     void findings.push((level === 'rejected' ? report.problem : report.warning)(`${path} ${text}`, remedy))
   const parts = {
     config,
     report: addProblem,
     hasWorked: async () => true,
-    workspaces: new DiskWorkspaces(tmpdir()),
-    limits: moduleLimits(config),
+    workspaces: new DiskTempWorkspaceFactory(tmpdir()),
+    limits: getModuleSizeLimits(config),
   }
   const root = config.origins[hostname]?.filesystem
   const counts = { provider: 0, module: 0 }
@@ -49,7 +49,7 @@ export async function checkInHouseOrigin(
   }
 }
 
-function checkOriginKeys({ originKeys }: OpenedDirectory, report: FindingsAbout): Finding[] {
+function checkOriginKeys({ originKeys }: OpenedDirectory, report: FindingFactory): DoctorFinding[] {
   const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
   if (!warning) return []
   const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
@@ -72,10 +72,10 @@ async function listReleaseChecks({ store, rules }: OpenedDirectory, item: ItemAd
 function describeReadError(
   error: unknown,
   { root, hasBucket }: { root: string | undefined; hasBucket: boolean },
-  report: FindingsAbout,
-): Finding {
+  report: FindingFactory,
+): DoctorFinding {
   if (isMirrorError(error)) return report.problem(error.message, 'See docs/in-house.md.')
-  const errno = errnoOf(error)
+  const errno = getErrnoCode(error)
   if (errno === undefined) throw error
   if (errno === 'ENOENT') {
     if (hasBucket) return report.skipped(`${root} does not exist; only the bucket is used`)
@@ -87,10 +87,14 @@ function describeReadError(
   return report.problem(`${path} cannot be read (${errno})`, remedy)
 }
 
-async function checkModule(name: string, release: ModuleRelease, signal: AbortSignal): Promise<FileProblem[]> {
+async function checkModule(
+  name: string,
+  release: InHouseModuleRelease,
+  signal: AbortSignal,
+): Promise<OriginFileProblem[]> {
   try {
     await using tree = await release.open(signal)
-    return checkModuleTree(name, tree)
+    return findBrokenModuleLinks(name, tree)
   } catch (error) {
     if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
     const remedy = "Replace it with the module's directory, or with a zip or tar.gz of it."

@@ -1,23 +1,23 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { SILENT_MS } from '../base/files/folder-lock.ts'
+import { LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/folder-lock.ts'
 import {
-  describeThisProcess,
-  isAlive,
-  isOfOtherDirectory,
-  isOnThisMachine,
+  createLockHolder,
+  isCopiedLock,
+  isLockHolderAlive,
+  isLockHolderLocal,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Which process writes to the data directory. `elsewhere` is a process on another machine or in another container. */
-export type LockState =
+export type DataDirLockState =
   | { readonly kind: 'free' }
   | { readonly kind: 'running' | 'elsewhere' | 'stale'; readonly holder: string }
 
 /** Reads the lock of a data directory, without touching it. */
-export async function findLockState(dataDir: string): Promise<LockState> {
+export async function readDataDirLockState(dataDir: string): Promise<DataDirLockState> {
   const file = join(dataDir, 'lock')
   const text = await readFile(file, 'utf8').catch(() => undefined)
   const stats = await stat(file).catch(() => undefined)
@@ -25,15 +25,18 @@ export async function findLockState(dataDir: string): Promise<LockState> {
   const holder = parseLockHolder(text)
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
-  const thisProcess = await describeThisProcess('', dataDir)
-  if (isOnThisMachine(holder, thisProcess) && !isOfOtherDirectory(holder, thisProcess))
-    return { kind: (await isAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
-  return { kind: Date.now() - stats.mtimeMs > SILENT_MS ? 'stale' : 'elsewhere', holder: name }
+  const thisProcess = await createLockHolder('', dataDir)
+  if (isLockHolderLocal(holder, thisProcess) && !isCopiedLock(holder, thisProcess))
+    return { kind: (await isLockHolderAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
+  return { kind: Date.now() - stats.mtimeMs > LOCK_HEARTBEAT_TIMEOUT_MS ? 'stale' : 'elsewhere', holder: name }
 }
 
 /** Reports whether a mirror holds the data directory's lock, or could acquire it. */
-export function judgeLock(state: LockState, { config: { dataDir }, otherUser }: CheckContext): Finding {
-  const report = findingsAbout('lock')
+export function checkDataDirLock(
+  state: DataDirLockState,
+  { config: { dataDir }, otherUser }: DoctorContext,
+): DoctorFinding {
+  const report = createFindingFactory('lock')
   if (state.kind === 'free' && otherUser !== undefined) return report.inaccessible(join(dataDir, 'lock'), otherUser)
   if (state.kind === 'free') return report.ok('not locked: the mirror is not running')
   if (state.kind === 'running') return report.ok(`the mirror is running: ${state.holder}`)

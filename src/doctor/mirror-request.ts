@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
 import { readCertificates } from '../base/net/ca-certificates.ts'
-import { createAgent, readWhole, selectProxy, sendHttp } from '../base/net/http-transport.ts'
-import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
+import { createHttpAgent, readResponseBody, selectProxy, sendHttpRequest } from '../base/net/http-transport.ts'
+import { getTrustDirectory } from '../base/tls/tls-identity.ts'
 import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
-import type { CheckContext } from './check-context.ts'
-import { readGoRoots } from './go-roots.ts'
+import type { DoctorContext } from './check-context.ts'
+import { readGoRootCertificates } from './go-roots.ts'
 
 const MAX_BYTES = 8_000_000
 /** A client waits ten seconds for metadata. */
@@ -17,23 +17,23 @@ const TIMEOUT_MS = 10_000
 const PROXY_TIMEOUT_MS = 3_000
 
 /** Credentials, which are sent only over TLS to a server that one of the roots has signed. */
-export interface Login {
+export interface ProbeCredentials {
   readonly authorization: string
   /** In PEM. */
   readonly roots: string[]
 }
 
 /** Differences from a client's usual request. */
-export interface MirrorRequest {
+export interface ProbeRequestOptions {
   readonly method?: 'GET' | 'HEAD'
   readonly headers?: Readonly<Record<string, string>>
   /** Closes the connection after the headers. */
   readonly headersOnly?: true
-  readonly login?: Login | undefined
+  readonly login?: ProbeCredentials | undefined
 }
 
 /** A response as a client gets it. */
-export interface MirrorResponse {
+export interface ProbeResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   /** Not decoded. */
@@ -46,7 +46,11 @@ export interface MirrorResponse {
  * Sends a request as Terraform does: gzip, no cookies, no redirects. Without `login`, any certificate is accepted, and
  * the caller must check it.
  */
-export async function requestMirror(url: URL, options: MirrorRequest, signal: AbortSignal): Promise<MirrorResponse> {
+export async function sendProbeRequest(
+  url: URL,
+  options: ProbeRequestOptions,
+  signal: AbortSignal,
+): Promise<ProbeResponse> {
   const { method = 'GET', headersOnly } = options
   const isSecure = url.protocol === 'https:'
   const login = isSecure ? options.login : undefined
@@ -61,17 +65,18 @@ export async function requestMirror(url: URL, options: MirrorRequest, signal: Ab
   const tls = { ca: login?.roots, allowPartialTrustChain: true, rejectUnauthorized: login !== undefined }
   const sendThroughProxy = async () =>
     isSecure && selectProxy(url)
-      ? await sendHttp(url, {
+      ? await sendHttpRequest(url, {
           ...request,
-          agent: createAgent(url, { ...tls, keepAlive: false }),
+          agent: createHttpAgent(url, { ...tls, keepAlive: false }),
           connectMs: PROXY_TIMEOUT_MS,
         })
       : undefined
   // On the mirror's machine, the proxy is meant for origins, and may not lead back to the mirror.
   const response =
-    (await sendThroughProxy().catch(() => undefined)) ?? (await sendHttp({ ...urlToHttpOptions(url), ...tls }, request))
+    (await sendThroughProxy().catch(() => undefined)) ??
+    (await sendHttpRequest({ ...urlToHttpOptions(url), ...tls }, request))
   const chain = isSecure ? readChain(response.socket as TLSSocket) : []
-  const body = headersOnly ? Buffer.alloc(0) : await readWhole(response, MAX_BYTES)
+  const body = headersOnly ? Buffer.alloc(0) : await readResponseBody(response, MAX_BYTES)
   response.destroy()
   return { status: response.statusCode ?? 0, headers: response.headers, body, chain }
 }
@@ -89,8 +94,11 @@ function readChain(socket: TLSSocket): X509Certificate[] {
 }
 
 /** Credentials for a server that clients on this machine trust, or whose certificate is from the mirror's own CA. */
-export async function createLogin(authorization: string, { config, env }: CheckContext): Promise<Login> {
-  const { certificates } = await readGoRoots(env)
-  const own = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
+export async function createProbeCredentials(
+  authorization: string,
+  { config, env }: DoctorContext,
+): Promise<ProbeCredentials> {
+  const { certificates } = await readGoRootCertificates(env)
+  const own = await readCertificates(join(getTrustDirectory(config), 'ca.pem'))
   return { authorization, roots: [...certificates, ...own].map(String) }
 }

@@ -4,48 +4,48 @@ import { readFile } from 'node:fs/promises'
 import { request } from 'node:http'
 import { isIP, type Socket } from 'node:net'
 import { checkServerIdentity, connect as connectTls, type TLSSocket } from 'node:tls'
-import { messageOf } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { createProxySelector, type ProxySelector, type Proxy as UpstreamProxy } from '../base/net/proxy.ts'
+import { getErrorMessage } from '../base/errors.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { createProxySelector, type OutboundProxy, type ProxySelector } from '../base/net/proxy.ts'
 import type { OriginConfig } from '../config/schema.ts'
-import { findRefusal } from '../server/upstream/address-guard.ts'
+import { findBlockedAddressError } from '../server/upstream/address-guard.ts'
 import { lacksSecureRenegotiation } from '../server/upstream/failure.ts'
-import { createDial, type Dial } from '../server/upstream/git/dial.ts'
-import { createTrustedRoots, type TrustedRoots } from '../server/upstream/trusted-roots.ts'
+import { createSsrfSafeDialer, type TcpDialer } from '../server/upstream/git/dial.ts'
+import { createTlsTrustStore, type TlsTrustStore } from '../server/upstream/trusted-roots.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { splitHostname } from '../terraform/protocol/hostname.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 
 /** `date` is the time on the origin's clock, in milliseconds since 1970. */
-export interface TriedConnection {
-  readonly finding: Finding
+export interface OriginConnectionResult {
+  readonly finding: DoctorFinding
   readonly isOpen: boolean
   readonly date: number | undefined
 }
 
 /** An origin that is configured by its exact host name, not by a wildcard. */
-export interface NamedOrigin {
+export interface OriginWithHostname {
   readonly hostname: Hostname
   readonly settings: OriginConfig
 }
 
 /** Tests DNS, address, proxy and TLS in the order in which the mirror connects, and reports the first failure. */
-export async function tryConnection(
-  origin: NamedOrigin,
-  context: CheckContext,
+export async function checkOriginConnection(
+  origin: OriginWithHostname,
+  context: DoctorContext,
   signal: AbortSignal,
-): Promise<TriedConnection> {
+): Promise<OriginConnectionResult> {
   const { hostname } = origin
-  const report = findingsAbout(`origin ${hostname}: connection`)
-  const failed = (finding: Finding): TriedConnection => ({ finding, isOpen: false, date: undefined })
+  const report = createFindingFactory(`origin ${hostname}: connection`)
+  const failed = (finding: DoctorFinding): OriginConnectionResult => ({ finding, isOpen: false, date: undefined })
   const url = new URL(`https://${hostname}/`)
   const proxy = origin.settings.address === undefined ? selectProxies(context).find(url) : undefined
   const dnsProblem = proxy === undefined ? await findDnsProblem(origin, report) : undefined
   if (dnsProblem !== undefined) return failed(dnsProblem)
   const ca = await readCaFiles(origin, context, report)
   if ('verdict' in ca) return failed(ca)
-  const roots = createTrustedRoots(ca, new Map(), context.config.upstream.allowLegacyTls)
+  const roots = createTlsTrustStore(ca, new Map(), context.config.upstream.allowLegacyTls)
   let socket: Socket
   try {
     socket = await createOriginDial(origin, context, roots)(url)
@@ -59,18 +59,22 @@ export async function tryConnection(
   return { finding: report.ok(`reached${via}, and its certificate is trusted`), isOpen: true, date }
 }
 
-function selectProxies({ config: { upstream } }: CheckContext): ProxySelector {
+function selectProxies({ config: { upstream } }: DoctorContext): ProxySelector {
   const { proxy, noProxy = '' } = upstream
   return createProxySelector(proxy && proxy !== 'off' ? { httpsProxy: proxy, httpProxy: proxy, noProxy } : undefined)
 }
 
-function createOriginDial({ hostname, settings }: NamedOrigin, context: CheckContext, roots: TrustedRoots): Dial {
+function createOriginDial(
+  { hostname, settings }: OriginWithHostname,
+  context: DoctorContext,
+  roots: TlsTrustStore,
+): TcpDialer {
   const colon = settings.address?.lastIndexOf(':') ?? 0
   const address = settings.address && {
     host: settings.address.slice(0, colon).replace(/^\[(.*)\]$/, '$1'),
     port: Number(settings.address.slice(colon + 1)),
   }
-  return createDial({
+  return createSsrfSafeDialer({
     hostname,
     address: address || undefined,
     allowPrivateAddresses: settings.allowPrivateAddresses,
@@ -82,14 +86,14 @@ function createOriginDial({ hostname, settings }: NamedOrigin, context: CheckCon
 
 /** Returns the PEM contents, or a finding for the first unusable file. */
 async function readCaFiles(
-  { hostname, settings }: NamedOrigin,
-  { config, otherUser }: CheckContext,
-  report: FindingsAbout,
-): Promise<readonly string[] | Finding> {
+  { hostname, settings }: OriginWithHostname,
+  { config, otherUser }: DoctorContext,
+  report: FindingFactory,
+): Promise<readonly string[] | DoctorFinding> {
   const files = [settings.caFile, config.hosts[hostname]?.caFile, config.upstream.caFile]
   const texts: string[] = []
   for (const file of files.filter((path) => path !== undefined)) {
-    const text = await readFile(file, 'utf8').catch(errnoOf)
+    const text = await readFile(file, 'utf8').catch(getErrnoCode)
     if (text?.includes('-----BEGIN CERTIFICATE-----') === true) {
       texts.push(text)
       continue
@@ -106,14 +110,14 @@ async function readCaFiles(
 }
 
 async function findDnsProblem(
-  { hostname, settings }: NamedOrigin,
-  report: FindingsAbout,
-): Promise<Finding | undefined> {
+  { hostname, settings }: OriginWithHostname,
+  report: FindingFactory,
+): Promise<DoctorFinding | undefined> {
   if (settings.address !== undefined) return undefined
   const { host } = splitHostname(hostname)
   try {
     for (const { address } of await lookup(host, { all: true })) {
-      const denial = findRefusal(host, address, settings.allowPrivateAddresses)
+      const denial = findBlockedAddressError(host, address, settings.allowPrivateAddresses)
       if (denial === undefined) continue
       const remedy =
         'If that is intended, set allowPrivateAddresses or address for this origin. Otherwise correct the DNS record.'
@@ -123,17 +127,17 @@ async function findDnsProblem(
   } catch (error) {
     const remedy =
       'Check the spelling in origins, and the DNS server of this machine (in a container: its /etc/resolv.conf); if only a proxy has Internet access, set upstream.proxy.'
-    return report.problem(`the name ${host} cannot be resolved: ${errnoOf(error) ?? 'unknown failure'}`, remedy)
+    return report.problem(`the name ${host} cannot be resolved: ${getErrnoCode(error) ?? 'unknown failure'}`, remedy)
   }
 }
 
 function describeConnectError(
   error: unknown,
-  { hostname, settings }: NamedOrigin,
-  proxy: UpstreamProxy | undefined,
-  report: FindingsAbout,
-): Finding {
-  const reason = errnoOf(error) ?? messageOf(error)
+  { hostname, settings }: OriginWithHostname,
+  proxy: OutboundProxy | undefined,
+  report: FindingFactory,
+): DoctorFinding {
+  const reason = getErrnoCode(error) ?? getErrorMessage(error)
   const status = /^Proxy response \((\d+)\)/.exec(reason)?.[1]
   if (proxy !== undefined && status === '407') {
     return report.problem(
@@ -167,7 +171,7 @@ type HandshakeResult =
 
 async function handshake(
   socket: Socket,
-  { hostname, roots, signal }: { hostname: Hostname; roots: TrustedRoots; signal: AbortSignal },
+  { hostname, roots, signal }: { hostname: Hostname; roots: TlsTrustStore; signal: AbortSignal },
 ): Promise<HandshakeResult> {
   const { host } = splitHostname(hostname)
   const secureContext = roots.find(`${host}:443`)
@@ -198,8 +202,8 @@ async function handshake(
 function describeTlsError(
   { fault, issuer, reason }: Exclude<HandshakeResult, { socket: TLSSocket }>,
   hostname: Hostname,
-  report: FindingsAbout,
-): Finding {
+  report: FindingFactory,
+): DoctorFinding {
   if (lacksSecureRenegotiation(reason)) {
     const text = 'the server, or a firewall in between, does not support secure renegotiation (RFC 5746)'
     return report.problem(text, 'Have it upgraded, or set upstream.allowLegacyTls.')

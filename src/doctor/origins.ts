@@ -1,18 +1,18 @@
 import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
-import { OriginUpstreams } from '../server/startup/origin-upstreams.ts'
-import { OriginStates } from '../server/upstream/origin-states.ts'
+import { OriginUpstreamPool } from '../server/startup/origin-upstreams.ts'
+import { OriginHealthTracker } from '../server/upstream/origin-states.ts'
 import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
-import { findCachedPackage } from './cached-package.ts'
-import type { Check } from './check.ts'
-import type { CheckContext } from './check-context.ts'
-import { judgeClock } from './clock.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { findAnyCachedPackage } from './cached-package.ts'
+import type { DoctorCheck } from './check.ts'
+import type { DoctorContext } from './check-context.ts'
+import { checkClockSkew } from './clock.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 import { checkInHouseOrigin } from './in-house.ts'
-import { type NamedOrigin, type TriedConnection, tryConnection } from './origin-connection.ts'
-import { judgeRegistry } from './registry.ts'
+import { checkOriginConnection, type OriginConnectionResult, type OriginWithHostname } from './origin-connection.ts'
+import { checkRegistryProtocol } from './registry.ts'
 
 const CONNECT_MS = 8_000
 
@@ -23,7 +23,7 @@ const WELL_KNOWN: Readonly<Record<string, string>> = {
 }
 
 /** The checks of all origins except wildcards, and of the local clock against their clocks. */
-export function createOriginChecks(context: CheckContext): readonly Check[] {
+export function createOriginChecks(context: DoctorContext): readonly DoctorCheck[] {
   const named = Object.entries(context.config.origins)
     .filter(([key]) => !key.startsWith('*.'))
     .map(([key, settings]) => ({ hostname: parseHostname(key), settings }))
@@ -31,7 +31,7 @@ export function createOriginChecks(context: CheckContext): readonly Check[] {
     settings.filesystem === undefined ? 'remote' : 'inHouse',
   )
   const directories = inHouse.map(
-    ({ hostname }): Check => ({
+    ({ hostname }): DoctorCheck => ({
       name: `origin ${hostname}`,
       run: (signal) => checkInHouseOrigin(hostname, context, signal),
     }),
@@ -39,25 +39,25 @@ export function createOriginChecks(context: CheckContext): readonly Check[] {
   return [...createRemoteChecks(remote, context), ...directories]
 }
 
-function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckContext): Check[] {
+function createRemoteChecks(origins: readonly OriginWithHostname[], context: DoctorContext): DoctorCheck[] {
   const { config, isOffline } = context
-  // `checkParent` replaces these checks.
-  if (config.parent !== undefined) return [{ name: 'clock', run: async () => [await judgeClock([], context)] }]
+  // `checkParentMirror` replaces these checks.
+  if (config.parent !== undefined) return [{ name: 'clock', run: async () => [await checkClockSkew([], context)] }]
   if (config.mode === 'sealed' || isOffline) {
     const why = isOffline ? 'no origin is contacted (--offline)' : 'the mirror is sealed and contacts no origin'
     return [
-      { name: 'clock', run: async () => [await judgeClock([], context)] },
-      { name: 'origins', run: async () => [findingsAbout('origins').skipped(why)] },
+      { name: 'clock', run: async () => [await checkClockSkew([], context)] },
+      { name: 'origins', run: async () => [createFindingFactory('origins').skipped(why)] },
     ]
   }
-  const tried = origins.map((origin) => ({ origin, connection: Promise.withResolvers<TriedConnection>() }))
+  const tried = origins.map((origin) => ({ origin, connection: Promise.withResolvers<OriginConnectionResult>() }))
   return [
     {
       name: 'clock',
       run: async () => {
         const all = await Promise.allSettled(tried.map(({ connection }) => connection.promise))
         const dates = all.flatMap((each) => (each.status === 'fulfilled' ? (each.value.date ?? []) : []))
-        return [await judgeClock(dates, context)]
+        return [await checkClockSkew(dates, context)]
       },
     },
     ...tried.map(({ origin, connection }) => ({
@@ -78,35 +78,42 @@ function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckConte
 }
 
 /** Always returns in time, even though a DNS lookup cannot be canceled. */
-async function connect(origin: NamedOrigin, context: CheckContext, signal: AbortSignal): Promise<TriedConnection> {
-  const report = findingsAbout(`origin ${origin.hostname}: connection`)
+async function connect(
+  origin: OriginWithHostname,
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<OriginConnectionResult> {
+  const report = createFindingFactory(`origin ${origin.hostname}: connection`)
   const limit = AbortSignal.any([signal, AbortSignal.timeout(CONNECT_MS)])
-  const trying = tryConnection(origin, context, limit)
+  const trying = checkOriginConnection(origin, context, limit)
   if (await settledWithin(trying, CONNECT_MS + 500)) return await trying
   const finding = report.problem(`no connection after ${CONNECT_MS / 1000} s`, 'Check DNS, the firewall and the proxy.')
   return { finding, isOpen: false, date: undefined }
 }
 
 /** `NAMESPACE/TYPE`: the one that the user names, or else a cached one, or a well-known one. */
-async function chooseProvider(hostname: string, { providers, config, log }: CheckContext): Promise<string | undefined> {
+async function chooseProvider(
+  hostname: string,
+  { providers, config, log }: DoctorContext,
+): Promise<string | undefined> {
   const named = providers.map(parseProviderAddressText).find((each) => each.hostname === hostname)
-  const address = named ?? (await findCachedPackage(config.dataDir, log, hostname))?.address
+  const address = named ?? (await findAnyCachedPackage(config.dataDir, log, hostname))?.address
   if (address !== undefined) return `${address.namespace}/${address.type}`
   return WELL_KNOWN[hostname]
 }
 
 async function checkOrigin(
-  origin: NamedOrigin,
-  context: CheckContext,
+  origin: OriginWithHostname,
+  context: DoctorContext,
   signal: AbortSignal,
-): Promise<readonly Finding[]> {
-  const report = findingsAbout(`origin ${origin.hostname}`)
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory(`origin ${origin.hostname}`)
   const provider = await chooseProvider(origin.hostname, context)
-  await using upstreams = await openUpstreams(context)
+  await using upstreams = await openDoctorUpstreams(context)
   try {
     const probe = { origin, upstream: upstreams.providersFor(origin.hostname), provider, now: context.now() }
     // Must be awaited here, because the upstreams are disposed on return.
-    return await judgeRegistry(probe, signal)
+    return await checkRegistryProtocol(probe, signal)
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [report.problem(error.message, 'See docs/troubleshooting.md.')]
@@ -116,14 +123,14 @@ async function checkOrigin(
 /** Requests only a version list, because a release may cost downloads. */
 async function checkNetworkMirror(
   hostname: Hostname,
-  context: CheckContext,
+  context: DoctorContext,
   signal: AbortSignal,
-): Promise<readonly Finding[]> {
-  const report = findingsAbout(`origin ${hostname}`)
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory(`origin ${hostname}`)
   const provider = await chooseProvider(hostname, context)
   if (provider === undefined)
     return [report.skipped('name a provider of its network mirror: --provider HOST/NAMESPACE/TYPE')]
-  await using upstreams = await openUpstreams(context)
+  await using upstreams = await openDoctorUpstreams(context)
   try {
     const address = parseProviderAddressText(`${hostname}/${provider}`)
     const { versions } = await upstreams.providersFor(hostname).versions(address, { signal, hops: [] })
@@ -135,10 +142,10 @@ async function checkNetworkMirror(
 }
 
 /** Builds the upstreams as the mirror does, but with at most one retry and no cache. The caller disposes of them. */
-export function openUpstreams({ config, log, now }: CheckContext): Promise<OriginUpstreams> {
+export function openDoctorUpstreams({ config, log, now }: DoctorContext): Promise<OriginUpstreamPool> {
   const keys = Object.keys(config.origins)
   const clock = () => now().getTime()
-  return OriginUpstreams.create({
+  return OriginUpstreamPool.create({
     config: { ...config, upstream: { ...config.upstream, retries: Math.min(1, config.upstream.retries) } },
     memory: { get: async () => undefined, set: async () => undefined },
     workspaces: { create: () => Promise.reject(new Error('no module is fetched')) },
@@ -148,9 +155,9 @@ export function openUpstreams({ config, log, now }: CheckContext): Promise<Origi
       received: () => undefined,
       retried: () => undefined,
     },
-    states: new OriginStates({
+    states: new OriginHealthTracker({
       origins: config.origins,
-      findOriginKey: (host) => findOriginKey(keys, host),
+      findOriginKey: (host) => matchConfiguredOrigin(keys, host),
       now: clock,
     }),
     instanceId: 'doctor',

@@ -1,15 +1,15 @@
 import { constants } from 'node:fs'
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 
 /** Returns the owner of `path` if the current user may not read it. Undefined if it is readable or does not exist. */
-export async function findOtherUser(path: string): Promise<string | undefined> {
+export async function findOwnerIfUnreadable(path: string): Promise<string | undefined> {
   try {
     await access(path, constants.R_OK)
     return undefined
   } catch (error) {
-    return errnoOf(error) === 'EACCES' ? findOwner(path) : undefined
+    return getErrnoCode(error) === 'EACCES' ? findOwner(path) : undefined
   }
 }
 

@@ -1,18 +1,18 @@
 import { isMirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CLIENT_PROFILE_PATH, ClientProfile } from '../terraform/protocol/client-profile.ts'
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
-import { openUpstreams } from './origins.ts'
+import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { openDoctorUpstreams } from './origins.ts'
 
 /** Checks that a sidecar reaches its parent, and that the parent offers everything the sidecar should serve. */
-export async function checkParent(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
-  const report = findingsAbout('parent')
+export async function checkParentMirror(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
+  const report = createFindingFactory('parent')
   const { parent, origins, git, programs } = context.config
   let body: Buffer
   try {
-    await using upstreams = await openUpstreams(context)
+    await using upstreams = await openDoctorUpstreams(context)
     if (context.isOffline) return [report.skipped('the parent is not contacted (--offline)')]
     body = await upstreams.clients.parent().get(CLIENT_PROFILE_PATH, { signal, hops: [] })
   } catch (error) {
@@ -27,7 +27,8 @@ export async function checkParent(context: CheckContext, signal: AbortSignal): P
     findings.push(report.warning(text, 'Check parent.tokenFile, and "auth" at the parent.'))
   }
   const isOffered = (key: string): boolean =>
-    findOriginKey(profile.origins, key) !== undefined || profile.origins.some((host) => findOriginKey([key], host))
+    matchConfiguredOrigin(profile.origins, key) !== undefined ||
+    profile.origins.some((host) => matchConfiguredOrigin([key], host))
   const missing = [
     ...Object.keys(origins).filter((key) => origins[key]?.filesystem === undefined && !isOffered(key)),
     ...Object.keys(git).flatMap((host) => (host in profile.git ? [] : `git repositories of ${host}`)),

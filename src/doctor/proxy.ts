@@ -1,16 +1,16 @@
 import { connect } from 'node:net'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { bareHostname } from '../base/net/authority.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { getUnbracketedHostname } from '../base/net/authority.ts'
 import { createProxySelector } from '../base/net/proxy.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Checks that the upstream proxy accepts connections. Each origin's check reports whether the proxy allows it. */
-export async function checkProxy(
-  { config, isOffline }: CheckContext,
+export async function checkUpstreamProxy(
+  { config, isOffline }: DoctorContext,
   signal: AbortSignal,
-): Promise<readonly Finding[]> {
-  const report = findingsAbout('proxy')
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('proxy')
   const { proxy: text } = config.upstream
   if (text === undefined || text === 'off') return [report.ok('none: origins are reached directly')]
   // The public registry stands for all hosts that are not loopback.
@@ -19,9 +19,9 @@ export async function checkProxy(
   if (proxy === undefined || isOffline) return [report.skipped('no origin is contacted (--offline)')]
   const { url } = proxy
   const port = Number(url.port || (url.protocol === 'https:' ? 443 : 80))
-  const error = await tryToConnect(bareHostname(url), port, signal)
+  const error = await tryToConnect(getUnbracketedHostname(url), port, signal)
   if (error === undefined) return [report.ok(`${url.host} accepts connections`)]
-  const fault = `${url.host} does not accept a connection: ${errnoOf(error) ?? error.message}`
+  const fault = `${url.host} does not accept a connection: ${getErrnoCode(error) ?? error.message}`
   return [
     report.problem(
       fault,

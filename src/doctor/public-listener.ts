@@ -1,21 +1,24 @@
 import { createServer } from 'node:net'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { bindAddress, localAddress } from '../config/address-kinds.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { toBindAddress, toLocalConnectAddress } from '../config/address-kinds.ts'
 import type { Config } from '../config/schema.ts'
 import { findHealthProblem } from '../server/startup/health-check.ts'
-import type { CheckContext } from './check-context.ts'
-import { isHealthy } from './client-view.ts'
-import { type Finding, findingsAbout } from './finding.ts'
-import { requestMirror } from './mirror-request.ts'
+import type { DoctorContext } from './check-context.ts'
+import { isHealthyResponse } from './client-view.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { sendProbeRequest } from './mirror-request.ts'
 
 /** Checks that the mirror responds on its port or, if it is stopped, that it could listen there. */
-export async function checkListener(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
+export async function checkPublicListener(
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
   const { config, isRunning, otherUser } = context
-  const report = findingsAbout('listener')
+  const report = createFindingFactory('listener')
   const { host, port } = config.listen
   if (port === 0) return [report.ok('listen.port is 0: the system chooses a free port')]
   if (otherUser !== undefined) return [await checkWithoutFileAccess(config, otherUser, signal)]
-  if (!isRunning) return [await judgePort({ check: 'listener', key: 'listen', host, port })]
+  if (!isRunning) return [await checkPortAvailable({ check: 'listener', key: 'listen', host, port })]
   const problem = await findHealthProblem(config)
   if (problem === undefined) return [report.ok(`the mirror responds on ${host} port ${port}`)]
   const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
@@ -23,18 +26,22 @@ export async function checkListener(context: CheckContext, signal: AbortSignal):
 }
 
 /** Without access to the mirror's files, only the response shows whether the server is a mirror. */
-async function checkWithoutFileAccess({ listen }: Config, otherUser: string, signal: AbortSignal): Promise<Finding> {
-  const report = findingsAbout('listener')
+async function checkWithoutFileAccess(
+  { listen }: Config,
+  otherUser: string,
+  signal: AbortSignal,
+): Promise<DoctorFinding> {
+  const report = createFindingFactory('listener')
   const location = `${listen.host} port ${listen.port}`
-  const address = localAddress(listen.host)
+  const address = toLocalConnectAddress(listen.host)
   const host = address.includes(':') ? `[${address}]` : address
   const url = new URL(`${listen.tls === 'off' ? 'http' : 'https'}://${host}:${listen.port}/healthz`)
-  const response = await requestMirror(url, {}, signal).catch(() => undefined)
-  if (response !== undefined && isHealthy(response)) return report.ok(`a mirror responds on ${location}`)
+  const response = await sendProbeRequest(url, {}, signal).catch(() => undefined)
+  if (response !== undefined && isHealthyResponse(response)) return report.ok(`a mirror responds on ${location}`)
   return report.skipped(`cannot tell whether the mirror responds on ${location}; run as ${otherUser}`)
 }
 
-export interface WantedPort {
+export interface ListenPortToCheck {
   readonly check: string
   /** The setting that configures the port. */
   readonly key: 'listen' | 'admin.listen'
@@ -43,12 +50,12 @@ export interface WantedPort {
 }
 
 /** Binds the port briefly. */
-export async function judgePort({ check, key, host, port }: WantedPort): Promise<Finding> {
-  const report = findingsAbout(check)
+export async function checkPortAvailable({ check, key, host, port }: ListenPortToCheck): Promise<DoctorFinding> {
+  const report = createFindingFactory(check)
   const error = await tryToListen(host, port)
   if (error === undefined) return report.ok(`${host} port ${port} is free`)
   const failure = `cannot listen on ${host} port ${port}`
-  switch (errnoOf(error)) {
+  switch (getErrnoCode(error)) {
     case 'EADDRINUSE':
       return report.problem(
         `${failure}: another process listens there, and it is not the mirror of this data directory`,
@@ -70,6 +77,6 @@ function tryToListen(host: string, port: number): Promise<Error | undefined> {
   const { promise, resolve } = Promise.withResolvers<Error | undefined>()
   const server = createServer()
   server.once('error', resolve)
-  server.listen({ host: bindAddress(host), port }, () => server.close(() => resolve(undefined)))
+  server.listen({ host: toBindAddress(host), port }, () => server.close(() => resolve(undefined)))
   return promise
 }

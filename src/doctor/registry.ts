@@ -1,20 +1,20 @@
-import { type ErrorCode, isMirrorError, messageOf } from '../base/errors.ts'
-import type { ProviderUpstream, ReleaseQuery } from '../server/upstream/provider-upstream.ts'
-import { DOCUMENT_LIMIT_MS } from '../terraform/protocol/document-limit.ts'
+import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
+import type { ProviderReleaseQuery, ProviderUpstream } from '../server/upstream/provider-upstream.ts'
+import { METADATA_TIMEOUT_MS } from '../terraform/protocol/document-limit.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
-import type { ListedVersion } from '../terraform/protocol/provider-versions.ts'
+import type { ListedProviderVersion } from '../terraform/protocol/provider-versions.ts'
 import { authenticateRelease } from '../terraform/verify/authenticate-release.ts'
-import { type Finding, findingsAbout } from './finding.ts'
-import type { NamedOrigin } from './origin-connection.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import type { OriginWithHostname } from './origin-connection.ts'
 
 /** The platform that most releases have. */
 const USUAL_PLATFORM: Platform = { os: 'linux', arch: 'amd64' }
 const PRERELEASE = /^\d+\.\d+\.\d+-/
 
 /** An origin that can be reached, and what to request from it. */
-export interface RegistryProbe {
-  readonly origin: NamedOrigin
+export interface RegistryCheckInputs {
+  readonly origin: OriginWithHostname
   readonly upstream: ProviderUpstream
   /** `NAMESPACE/TYPE`. If undefined, only service discovery is checked. */
   readonly provider: string | undefined
@@ -22,14 +22,17 @@ export interface RegistryProbe {
 }
 
 /** Checks discovery, a version list, one download's metadata, and the signed SHA256SUMS, as the mirror does. */
-export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): Promise<readonly Finding[]> {
+export async function checkRegistryProtocol(
+  probe: RegistryCheckInputs,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
   const { origin, upstream, provider } = probe
   const { hostname } = origin
-  const report = findingsAbout(`origin ${hostname}: versions`)
+  const report = createFindingFactory(`origin ${hostname}: versions`)
   // If no provider is known, the response for hashicorp/null at least shows whether this is a registry.
   const address = parseProviderAddressText(`${hostname}/${provider ?? 'hashicorp/null'}`)
   const name = `${address.namespace}/${address.type}`
-  let listed: ListedVersion | undefined
+  let listed: ListedProviderVersion | undefined
   try {
     const { versions } = await upstream.versions(address, { signal, hops: [] })
     listed = versions.findLast(({ version }) => !PRERELEASE.test(version)) ?? versions.at(-1)
@@ -57,25 +60,25 @@ export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): 
         ),
       ]
     }
-    return [report.problem(messageOf(error), getRemedy(error, hostname))]
+    return [report.problem(getErrorMessage(error), getRemedy(error, hostname))]
   }
   const found = report.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
   return [found, await checkRelease(probe, { address, listed }, signal)]
 }
 
 async function checkRelease(
-  { origin, upstream, now }: RegistryProbe,
-  { address, listed }: { address: ProviderAddress; listed: ListedVersion },
+  { origin, upstream, now }: RegistryCheckInputs,
+  { address, listed }: { address: ProviderAddress; listed: ListedProviderVersion },
   signal: AbortSignal,
-): Promise<Finding> {
+): Promise<DoctorFinding> {
   const { hostname, settings } = origin
-  const report = findingsAbout(`origin ${hostname}: download and signature`)
+  const report = createFindingFactory(`origin ${hostname}: download and signature`)
   const name = `${address.namespace}/${address.type} ${listed.version}`
   const usual = listed.platforms.find((each) => formatPlatform(each) === formatPlatform(USUAL_PLATFORM))
   const platform = usual ?? listed.platforms[0] ?? USUAL_PLATFORM
   try {
-    const timeout = AbortSignal.timeout(DOCUMENT_LIMIT_MS)
-    const query: ReleaseQuery = {
+    const timeout = AbortSignal.timeout(METADATA_TIMEOUT_MS)
+    const query: ProviderReleaseQuery = {
       address,
       spelling: listed.spelling,
       platforms: [platform],
@@ -98,7 +101,7 @@ async function checkRelease(
         : `${name} has checksums, and lists no key`,
     )
   } catch (error) {
-    return report.problem(`${name}: ${messageOf(error)}`, getRemedy(error, hostname))
+    return report.problem(`${name}: ${getErrorMessage(error)}`, getRemedy(error, hostname))
   }
 }
 

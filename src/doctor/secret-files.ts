@@ -1,8 +1,8 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { findConfigFile } from '../config/config-file.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const OTHERS = 0o007
 const FILE_PLACEHOLDER = /(?<!\$)\$\{file:([^}]+)\}/g
@@ -10,12 +10,12 @@ const FILE_PLACEHOLDER = /(?<!\$)\$\{file:([^}]+)\}/g
 const INLINE_SECRET = /^\s*(?:["']?(?:token|basic|linkKey|clientSecret)["']?)\s*:\s*["']?(?!\$\{)[^\s"'#]/m
 
 /** Whether other users of the machine can read files with secrets. */
-export async function checkSecretFiles(
-  { config, env }: CheckContext,
+export async function checkSecretFilePermissions(
+  { config, env }: DoctorContext,
   file: string | undefined,
   cwd: string,
-): Promise<readonly Finding[]> {
-  const report = findingsAbout('secret files')
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('secret files')
   const source = resolve(cwd, file ?? findConfigFile(cwd))
   const text = await readFile(source, 'utf8').catch(() => '')
   const directory = dirname(source)
@@ -27,7 +27,7 @@ export async function checkSecretFiles(
     ...Object.values(config.origins).map(({ signingKeyFile }) => signingKeyFile),
   ].filter((path) => path !== undefined)
   const files = new Set([...named, ...keys, ...(INLINE_SECRET.test(text) ? [source] : [])])
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   for (const path of files) {
     const stats = await stat(path).catch(() => undefined)
     if (stats === undefined || (stats.mode & OTHERS) === 0) continue

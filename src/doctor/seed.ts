@@ -4,35 +4,35 @@ import { join } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
 import { parseJson } from '../base/json.ts'
 import { pluralize } from '../base/plural.ts'
-import { suggestSources } from '../config/unlisted-sources.ts'
-import { prepareVerification, readTrustedKeys } from '../server/startup/signed-export.ts'
-import { invalidExport } from '../server/store/directory-entry.ts'
-import { unpackDirectory } from '../server/store/disk/directory-archive.ts'
-import { recordFile } from '../server/store/disk/record-path.ts'
+import { suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
+import { prepareExportVerification, readTrustedExportKeys } from '../server/startup/signed-export.ts'
+import { invalidExportError } from '../server/store/directory-entry.ts'
+import { unpackExportArchive } from '../server/store/disk/directory-archive.ts'
+import { recordFilePath } from '../server/store/disk/record-path.ts'
 import {
-  findImported,
-  listSeed,
+  findImportedSeedFile,
+  listSeedFiles,
   readSeedFile,
-  SEED_KEY,
-  SeedRecord,
+  SEED_RECORD_KEY,
+  SeedImportRecord,
   statSeedFile,
 } from '../server/store/disk/seed-files.ts'
 import { findSignatureFiles, readSignatureFiles } from '../terraform/verify/signature-files.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = findingsAbout('seed')
+const report = createFindingFactory('seed')
 const RETRY = 'Correct that, then send SIGHUP or restart the mirror.'
 
 /** Checks that `trustedExportKeys` can be read, and then checks the seed. */
-export async function checkSeed(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
+export async function checkSeedImport(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
   const { trustedExportKeys } = context.config
   try {
-    if (trustedExportKeys !== undefined) await readTrustedKeys(trustedExportKeys)
+    if (trustedExportKeys !== undefined) await readTrustedExportKeys(trustedExportKeys)
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [
-      findingsAbout('trusted keys').problem(
+      createFindingFactory('trusted keys').problem(
         error.message,
         'Until that is corrected, the mirror neither starts nor imports.',
       ),
@@ -45,16 +45,16 @@ export async function checkSeed(context: CheckContext, signal: AbortSignal): Pro
  * Whether the seed is imported. New files are checked for their own signature, damage and unlisted hosts. Items are not
  * verified.
  */
-async function checkSeedFiles(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
+async function checkSeedFiles(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
   const { config, isRunning, otherUser } = context
   const { seed, dataDir } = config
   if (seed === undefined) return []
   if (otherUser !== undefined) return [report.inaccessible(dataDir, otherUser)]
-  const record = SeedRecord.parse(
-    parseJson(await readFile(join(dataDir, 'records', recordFile(SEED_KEY))).catch(() => '')),
+  const record = SeedImportRecord.parse(
+    parseJson(await readFile(join(dataDir, 'records', recordFilePath(SEED_RECORD_KEY))).catch(() => '')),
   )
   const { findings, paths, newPaths, addresses } = await inspect(seed, record, context, signal)
-  for (const line of suggestSources(config, addresses))
+  for (const line of suggestOriginAndGitSettings(config, addresses))
     findings.push(
       report.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`),
     )
@@ -78,24 +78,24 @@ async function checkSeedFiles(context: CheckContext, signal: AbortSignal): Promi
   ]
 }
 
-async function inspect(seed: string, record: SeedRecord, { config, now }: CheckContext, signal: AbortSignal) {
-  const findings: Finding[] = []
+async function inspect(seed: string, record: SeedImportRecord, { config, now }: DoctorContext, signal: AbortSignal) {
+  const findings: DoctorFinding[] = []
   const addError = (path: string, error: unknown): undefined => {
     if (signal.aborted) findings.push(report.skipped(`${path} could not be read completely in time`))
     else if (isMirrorError(error)) findings.push(report.problem(`${path}: ${error.message}`, RETRY))
     else throw error
   }
-  const { paths = [] } = (await listSeed(seed).catch((error) => addError(seed, error))) ?? {}
+  const { paths = [] } = (await listSeedFiles(seed).catch((error) => addError(seed, error))) ?? {}
   const newPaths: string[] = []
   const addresses = new Set<string>()
   for (const path of paths) {
     try {
       const file = await statSeedFile(path)
       const read = () => readSeedFile(file, signal)
-      if (await findImported(record, file, read)) continue
+      if (await findImportedSeedFile(record, file, read)) continue
       newPaths.push(path)
       const signature = config.trustedExportKeys && (await readSignatureFiles(await findSignatureFiles(path)))
-      const verify = await prepareVerification(config, { layout: 'export', signature }, now())
+      const verify = await prepareExportVerification(config, { layout: 'export', signature }, now())
       await verify?.(read)
       for await (const address of readAddresses(read())) addresses.add(address)
     } catch (error) {
@@ -107,14 +107,14 @@ async function inspect(seed: string, record: SeedRecord, { config, now }: CheckC
 
 /** @throws MirrorError `REQUEST_INVALID` if the export is damaged */
 async function* readAddresses(archive: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  for await (const entry of unpackDirectory(archive)) {
+  for await (const entry of unpackExportArchive(archive)) {
     if (entry.kind === 'record') {
       const { address } = Object(entry.document)
       if (typeof address === 'string') yield address
     } else {
       const hash = createHash('sha256')
       for await (const chunk of entry.bytes) hash.update(chunk)
-      if (hash.digest('hex') !== entry.digest) throw invalidExport(`the file ${entry.digest} in it is damaged`)
+      if (hash.digest('hex') !== entry.digest) throw invalidExportError(`the file ${entry.digest} in it is damaged`)
     }
   }
 }

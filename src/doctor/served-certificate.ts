@@ -2,13 +2,16 @@ import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { readCertificates } from '../base/net/ca-certificates.ts'
-import { localAddress } from '../config/address-kinds.ts'
-import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { toLocalConnectAddress } from '../config/address-kinds.ts'
+import type { DoctorContext } from './check-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Checks that the running mirror serves the certificate in its certificate file. */
-export async function checkServedCertificate(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
-  const report = findingsAbout('served certificate')
+export async function checkServedCertificate(
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('served certificate')
   const { listen, stateDir } = context.config
   const { tls, host, port } = listen
   if (tls === 'off') return [report.skipped('listen.tls is off')]
@@ -16,7 +19,7 @@ export async function checkServedCertificate(context: CheckContext, signal: Abor
   if (!context.isRunning || port === 0) return [report.skipped('the mirror is not running, or its port is not known')]
   const file = 'certFile' in tls ? tls.certFile : join(stateDir, 'tls', 'server.pem')
   const [own] = await readCertificates(file)
-  const served = await readServed(localAddress(host), port, signal)
+  const served = await readServed(toLocalConnectAddress(host), port, signal)
   if (typeof served === 'string') {
     return [
       report.problem(`${host} port ${port} has no certificate: ${served}`, 'See the result of the listener check.'),

@@ -2,23 +2,23 @@ import { stat, statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import prettyBytes from 'pretty-bytes'
 import type { Config } from '../config/schema.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** With less free space, even records and metadata soon cannot be written. */
 const LOW_BYTES = 500_000_000
 const LOW_INODES = 1_000
 
 /** Whether the disk of the data directory has room, and agrees with the limits of `archives`. */
-export async function checkSpace({
+export async function checkDiskSpace({
   dataDir,
   archives,
-}: Pick<Config, 'dataDir' | 'archives'>): Promise<readonly Finding[]> {
-  const report = findingsAbout('space')
+}: Pick<Config, 'dataDir' | 'archives'>): Promise<readonly DoctorFinding[]> {
+  const report = createFindingFactory('space')
   const { bavail, blocks, bsize, files, ffree } = await statfs(await findNearestExisting(dataDir))
   const free = bavail * bsize
   const total = blocks * bsize
   const { maxSize, minFree, maxArchiveSize } = archives
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   if (minFree !== undefined && minFree >= total) {
     const text = `archives.minFree (${prettyBytes(minFree)}) is more than the whole disk (${prettyBytes(total)}): the mirror cannot fetch anything`
     findings.push(report.problem(text, 'Lower archives.minFree, or use a larger disk.'))

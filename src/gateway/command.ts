@@ -17,7 +17,7 @@ interface Options extends Omit<GatewayOptions, 'watchNamespaces' | 'podLabels' |
 }
 
 /** `terramirror gateway`: implements the Kubernetes Gateway API until SIGTERM or SIGINT. */
-export function addGateway(program: Command): void {
+export function addGatewayCommand(program: Command): void {
   const name = matching(DNS_NAME, 'a DNS name in lower case')
   const label = matching(/^[\w./-]+=[\w.-]*$/, 'KEY=VALUE')
   const controller = matching(/^[a-z0-9.-]+\/\S+$/, 'DOMAIN/PATH')

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../base/log.ts'
-import type { DataPlane } from './data-plane/data-plane.ts'
-import { GeneratedCertificates } from './generated-certificates.ts'
-import type { ApiClient } from './kubernetes/api-client.ts'
-import { type Cluster, readCluster } from './kubernetes/cluster.ts'
-import { Watches } from './kubernetes/watches.ts'
-import { Writer } from './kubernetes/writer.ts'
-import { listGeneratedHostnames } from './reconcile/certificates.ts'
-import { listOwnGateways } from './reconcile/gateway-classes.ts'
-import { type Plan, reconcile } from './reconcile/reconcile.ts'
+import type { GatewayDataPlane } from './data-plane/data-plane.ts'
+import { ListenerCertificateIssuer } from './generated-certificates.ts'
+import type { KubeApiClient } from './kubernetes/api-client.ts'
+import { type ClusterSnapshot, readClusterSnapshot } from './kubernetes/cluster.ts'
+import { KubeWatchCache } from './kubernetes/watches.ts'
+import { KubeWriteQueue } from './kubernetes/writer.ts'
+import { listHostnamesNeedingCertificates } from './reconcile/certificates.ts'
+import { listManagedGateways } from './reconcile/gateway-classes.ts'
+import { type ReconcilePlan, reconcileGateways } from './reconcile/reconcile.ts'
 import type { GatewaySettings } from './settings.ts'
 
 /**
@@ -19,33 +19,33 @@ const MIN_PAUSE_MS = 20
 const MAX_PAUSE_MS = 1_000
 
 /** The controller closes none of these. */
-export interface ControllerParts {
+export interface GatewayControllerParts {
   readonly settings: GatewaySettings
-  readonly client: ApiClient
-  readonly dataPlane: DataPlane
+  readonly client: KubeApiClient
+  readonly dataPlane: GatewayDataPlane
   readonly log: Log
 }
 
 /** Reconciles after each change in the cluster, until it is disposed. */
-export class Controller implements AsyncDisposable {
+export class GatewayController implements AsyncDisposable {
   /** True once the first routing table is applied. Stays true while the API server is unreachable. */
   isReady = false
 
-  readonly #parts: ControllerParts
-  readonly #watches: Watches
-  readonly #writer: Writer
-  readonly #certificates: GeneratedCertificates
+  readonly #parts: GatewayControllerParts
+  readonly #watches: KubeWatchCache
+  readonly #writer: KubeWriteQueue
+  readonly #certificates: ListenerCertificateIssuer
   readonly #running: Promise<void>
   #change = Promise.withResolvers<void>()
   #isStopping = false
   #missingCrds = ''
 
-  constructor(parts: ControllerParts) {
+  constructor(parts: GatewayControllerParts) {
     const { client, log, settings } = parts
     this.#parts = parts
-    this.#watches = new Watches({ client, log, onChange: () => this.#change.resolve() })
-    this.#writer = new Writer(client, log)
-    this.#certificates = new GeneratedCertificates(settings)
+    this.#watches = new KubeWatchCache({ client, log, onChange: () => this.#change.resolve() })
+    this.#writer = new KubeWriteQueue(client, log)
+    this.#certificates = new ListenerCertificateIssuer(settings)
     this.#running = this.#run()
   }
 
@@ -74,7 +74,7 @@ export class Controller implements AsyncDisposable {
 
   async #reconcileOnce(): Promise<void> {
     const { settings, dataPlane, log } = this.#parts
-    const read = await this.#watches.read((reader) => this.#plan(readCluster(reader, settings)))
+    const read = await this.#watches.read((reader) => this.#plan(readClusterSnapshot(reader, settings)))
     if (read !== undefined) await dataPlane.apply(read.result.table)
     // With an outdated view, this replica would undo the work of the other one.
     this.#writer.replace(read === undefined || read.isStale ? [] : read.result.writes)
@@ -87,13 +87,13 @@ export class Controller implements AsyncDisposable {
     this.isReady = true
   }
 
-  async #plan(cluster: Cluster): Promise<Plan & Pick<Cluster, 'missingCrds'>> {
+  async #plan(cluster: ClusterSnapshot): Promise<ReconcilePlan & Pick<ClusterSnapshot, 'missingCrds'>> {
     const { settings } = this.#parts
     const date = new Date()
-    const hostnames = listGeneratedHostnames(listOwnGateways(cluster, settings.controllerName))
+    const hostnames = listHostnamesNeedingCertificates(listManagedGateways(cluster, settings.controllerName))
     const generated = await this.#certificates.update(cluster, hostnames, date)
     const now = date.toISOString().replace(/\.\d+/, '')
-    const { table, writes } = reconcile({ cluster, settings, generated: generated.certificates, now })
+    const { table, writes } = reconcileGateways({ cluster, settings, generated: generated.certificates, now })
     return { table, writes: [...generated.writes, ...writes], missingCrds: cluster.missingCrds }
   }
 }

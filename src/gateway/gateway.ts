@@ -2,10 +2,10 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { MirrorError } from '../base/errors.ts'
 import { createLog, type LogOptions } from '../base/log.ts'
-import { Controller } from './controller.ts'
-import { DataPlane } from './data-plane/data-plane.ts'
-import { findApiAccess } from './kubernetes/api-access.ts'
-import { ApiClient } from './kubernetes/api-client.ts'
+import { GatewayController } from './controller.ts'
+import { GatewayDataPlane } from './data-plane/data-plane.ts'
+import { loadKubeConnectionConfig } from './kubernetes/api-access.ts'
+import { KubeApiClient } from './kubernetes/api-client.ts'
 import type { GatewaySettings } from './settings.ts'
 
 /** Running downloads get this long when the gateway stops. */
@@ -25,19 +25,22 @@ export interface GatewayOptions extends Omit<GatewaySettings, 'namespace'> {
  */
 export async function runGateway(options: GatewayOptions, stopped: Promise<unknown>): Promise<void> {
   const log = createLog({ level: options.logLevel, format: 'auto' }, process.stderr)
-  const access = await findApiAccess(options.kubeconfig, process.env)
+  const access = await loadKubeConnectionConfig(options.kubeconfig, process.env)
   const settings = { ...options, namespace: options.namespace ?? access.namespace }
 
   await using parts = new AsyncDisposableStack()
-  const client = parts.use(new ApiClient(access))
-  const dataPlane = parts.adopt(new DataPlane(options.listenAddress, log), (plane) => plane.close(STOP_GRACE_MS))
-  const controller = parts.use(new Controller({ settings, client, dataPlane, log }))
+  const client = parts.use(new KubeApiClient(access))
+  const dataPlane = parts.adopt(new GatewayDataPlane(options.listenAddress, log), (plane) => plane.close(STOP_GRACE_MS))
+  const controller = parts.use(new GatewayController({ settings, client, dataPlane, log }))
   parts.use(await serveProbes(controller, options))
   await stopped
   log.info('stopping: running downloads may finish')
 }
 
-async function serveProbes(controller: Controller, { healthPort, listenAddress }: GatewayOptions): Promise<Disposable> {
+async function serveProbes(
+  controller: GatewayController,
+  { healthPort, listenAddress }: GatewayOptions,
+): Promise<Disposable> {
   const server = createServer(({ url }, response) => {
     if (url === '/readyz' && !controller.isReady) response.writeHead(503).end('waiting for the Kubernetes API\n')
     else if (url === '/readyz' || url === '/healthz') response.end('ok\n')

@@ -3,11 +3,11 @@ import {
   createCertificateAuthority,
   parseCertificateAuthority,
 } from '../base/tls/certificate-authority.ts'
-import { isPermitted } from '../base/tls/certificate-names.ts'
-import { issueServerCertificate, RENEWAL_MS } from '../base/tls/server-certificate.ts'
-import type { Cluster } from './kubernetes/cluster.ts'
-import { type DataObject, keyOf, secretValue } from './kubernetes/objects.ts'
-import type { Write } from './kubernetes/writer.ts'
+import { isNamePermittedByCa } from '../base/tls/certificate-names.ts'
+import { CERTIFICATE_RENEWAL_WINDOW_MS, issueServerCertificate } from '../base/tls/server-certificate.ts'
+import type { ClusterSnapshot } from './kubernetes/cluster.ts'
+import { decodeSecretValue, getNamespacedName, type SecretOrConfigMap } from './kubernetes/objects.ts'
+import type { KubeWriteRequest } from './kubernetes/writer.ts'
 import { type ListenerCertificate, parseListenerCertificate } from './listener-certificate.ts'
 import type { GatewaySettings } from './settings.ts'
 
@@ -20,9 +20,9 @@ export type CertificatesByHostname = ReadonlyMap<string, ListenerCertificate | s
  * Issues certificates for listeners. The replicas share the CA through a Secret, and the first to fill it wins. Each
  * replica keeps its own server certificates in memory, and replaces them every 30 days.
  */
-export class GeneratedCertificates {
+export class ListenerCertificateIssuer {
   readonly #settings: GatewaySettings
-  #issued: { secret: DataObject; at: number; certificates: CertificatesByHostname } | undefined
+  #issued: { secret: SecretOrConfigMap; at: number; certificates: CertificatesByHostname } | undefined
   /** Kept until the Secret is filled, so that the write queue recognizes a repeated write. */
   #newCa: Record<string, string> | undefined
 
@@ -32,11 +32,11 @@ export class GeneratedCertificates {
 
   /** Returns certificates for the hostnames, and the write that creates the CA if there is none yet. */
   async update(
-    cluster: Pick<Cluster, 'findData'>,
+    cluster: Pick<ClusterSnapshot, 'findData'>,
     hostnames: readonly string[],
     now: Date,
-  ): Promise<{ certificates: CertificatesByHostname; writes: Write[] }> {
-    const failAll = (reason: string, ...writes: Write[]) => ({
+  ): Promise<{ certificates: CertificatesByHostname; writes: KubeWriteRequest[] }> {
+    const failAll = (reason: string, ...writes: KubeWriteRequest[]) => ({
       certificates: new Map(hostnames.map((hostname) => [hostname, reason])),
       writes,
     })
@@ -49,11 +49,11 @@ export class GeneratedCertificates {
     return failAll('The certificate authority is being created', await this.#createCa(secret, now))
   }
 
-  async #issueAll(secret: DataObject, hostnames: readonly string[], now: Date): Promise<CertificatesByHostname> {
+  async #issueAll(secret: SecretOrConfigMap, hostnames: readonly string[], now: Date): Promise<CertificatesByHostname> {
     this.#newCa = undefined
     const last = this.#issued
     const isSameCa = JSON.stringify(last?.secret.data) === JSON.stringify(secret.data)
-    const current = last && isSameCa && now.getTime() - last.at < RENEWAL_MS ? last : undefined
+    const current = last && isSameCa && now.getTime() - last.at < CERTIFICATE_RENEWAL_WINDOW_MS ? last : undefined
     const certificates = new Map<string, ListenerCertificate | string>()
     for (const hostname of new Set(hostnames)) {
       certificates.set(hostname, current?.certificates.get(hostname) ?? (await issue(secret, hostname, now)))
@@ -62,7 +62,7 @@ export class GeneratedCertificates {
     return certificates
   }
 
-  async #createCa({ metadata }: DataObject, now: Date): Promise<Write> {
+  async #createCa({ metadata }: SecretOrConfigMap, now: Date): Promise<KubeWriteRequest> {
     const { namespace, name, uid, resourceVersion } = metadata
     if (this.#newCa === undefined) {
       // Name constraints without any IP address would permit all of them.
@@ -75,10 +75,11 @@ export class GeneratedCertificates {
   }
 }
 
-async function issue(secret: DataObject, hostname: string, now: Date): Promise<ListenerCertificate | string> {
-  const describeProblem = (reason: string) => `The CA in Secret ${keyOf(secret)} ${reason}. ${REPLACE_CA_REMEDY}`
+async function issue(secret: SecretOrConfigMap, hostname: string, now: Date): Promise<ListenerCertificate | string> {
+  const describeProblem = (reason: string) =>
+    `The CA in Secret ${getNamespacedName(secret)} ${reason}. ${REPLACE_CA_REMEDY}`
   try {
-    const ca = await parseCertificateAuthority(secretValue(secret, 'ca.key'), secretValue(secret, 'ca.crt'))
+    const ca = await parseCertificateAuthority(decodeSecretValue(secret, 'ca.key'), decodeSecretValue(secret, 'ca.crt'))
     const problem = findCaProblem(ca, hostname, now)
     if (problem !== undefined) return describeProblem(problem)
     return parseListenerCertificate(await issueServerCertificate(ca, [hostname], now))
@@ -89,6 +90,6 @@ async function issue(secret: DataObject, hostname: string, now: Date): Promise<L
 
 function findCaProblem(ca: CertificateAuthority, hostname: string, now: Date): string | undefined {
   if (ca.certificate.validToDate < now) return 'has expired'
-  if (isPermitted(hostname, ca.permitted)) return undefined
+  if (isNamePermittedByCa(hostname, ca.permitted)) return undefined
   return `is allowed to sign only for ${ca.permitted?.domains.join(', ')}. Add --certificate-domain for ${hostname}`
 }

@@ -1,9 +1,9 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
-import type { KeyPair } from '../base/tls/server-certificate.ts'
+import type { CertificateKeyPair } from '../base/tls/server-certificate.ts'
 
 /** A certificate chain with its key, ready for handshakes. */
-export interface ListenerCertificate extends KeyPair {
+export interface ListenerCertificate extends CertificateKeyPair {
   readonly context: SecureContext
   /** Such as `rsa` or `ec`. */
   readonly keyType: string | undefined
@@ -13,7 +13,7 @@ export interface ListenerCertificate extends KeyPair {
  * Takes several milliseconds, so callers cache the result.
  * @throws Error if a part is malformed, or if the two do not belong together
  */
-export function parseListenerCertificate({ certificate, key }: KeyPair): ListenerCertificate {
+export function parseListenerCertificate({ certificate, key }: CertificateKeyPair): ListenerCertificate {
   const privateKey = createPrivateKey(key)
   if (!new X509Certificate(certificate).checkPrivateKey(privateKey)) throw new Error('the key does not match')
   const context = createSecureContext({ cert: certificate, key })

@@ -1,4 +1,4 @@
-import type { HeaderModifier, NamedValue, Redirect } from './kubernetes/gateway-api.ts'
+import type { HeaderModifierFilter, NameValuePair, RequestRedirectFilter } from './kubernetes/gateway-api.ts'
 import type { ListenerCertificate } from './listener-certificate.ts'
 
 /** Everything that the data plane needs, by the port on which the pod listens. */
@@ -19,34 +19,34 @@ export interface GatewayPort {
 export interface VirtualHost {
   readonly certificate: ListenerCertificate | undefined
   /** By hostname pattern of the route, in order of precedence. */
-  readonly matches: ReadonlyMap<string, readonly Match[]>
+  readonly matches: ReadonlyMap<string, readonly RouteMatcher[]>
 }
 
 /** What a request must have for a rule to apply. */
-export interface Match {
+export interface RouteMatcher {
   readonly isExact: boolean
   /** A prefix has no trailing slash, so the prefix `/` is empty. */
   readonly path: string
   readonly method: string | undefined
   /** With names in lower case. */
-  readonly headers: readonly NamedValue[]
-  readonly queryParams: readonly NamedValue[]
-  readonly rule: Rule
+  readonly headers: readonly NameValuePair[]
+  readonly queryParams: readonly NameValuePair[]
+  readonly rule: RoutingRule
 }
 
 /** What happens to a request. Without a redirect and without backends, the response is 500. */
-export interface Rule {
+export interface RoutingRule {
   /** `NAMESPACE/NAME`. */
   readonly route: string
-  readonly redirect?: Redirect | undefined
-  readonly headerModifier?: HeaderModifier | undefined
-  readonly timeouts?: Timeouts | undefined
+  readonly redirect?: RequestRedirectFilter | undefined
+  readonly headerModifier?: HeaderModifierFilter | undefined
+  readonly timeouts?: RouteTimeouts | undefined
   /** An invalid backend is undefined. It keeps its share of the requests, which get 500. */
-  readonly backends: readonly { readonly weight: number; readonly backend: Backend | undefined }[]
+  readonly backends: readonly { readonly weight: number; readonly backend: RouteBackend | undefined }[]
 }
 
 /** Both limits last until the end of the response. `Infinity` means no limit. */
-export interface Timeouts {
+export interface RouteTimeouts {
   /** For all attempts together. */
   readonly requestMs: number
   /** For each attempt. */
@@ -54,19 +54,19 @@ export interface Timeouts {
 }
 
 /** The ready endpoints behind one port of a Service. */
-export interface Backend {
-  readonly endpoints: readonly Endpoint[]
-  readonly tls: BackendTls | undefined
+export interface RouteBackend {
+  readonly endpoints: readonly BackendEndpoint[]
+  readonly tls: BackendTlsSettings | undefined
 }
 
 /** An IP address and a port. */
-export interface Endpoint {
+export interface BackendEndpoint {
   readonly host: string
   readonly port: number
 }
 
 /** How a backend proves its identity. Without `ca` (PEM), the public roots apply. */
-export interface BackendTls {
+export interface BackendTlsSettings {
   readonly servername: string
   readonly ca?: string
 }

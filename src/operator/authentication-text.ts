@@ -1,8 +1,8 @@
 import type { z } from 'zod'
-import type { Authentication } from '../admin-api/common.ts'
+import type { itemAuthenticationSchema } from '../admin-api/common.ts'
 
 /** Describes how a cached item was authenticated: who signed it, when, and any weakness of the key. */
-export function formatAuthentication(authentication: z.infer<typeof Authentication>): string {
+export function describeVerificationMethod(authentication: z.infer<typeof itemAuthenticationSchema>): string {
   if (authentication.rule === 'unsigned-checksums') return 'by unsigned checksums'
   if (authentication.rule === 'stated-checksum') {
     return authentication.lockFile ? 'by a lock file' : 'by the checksum from the registry'

@@ -1,18 +1,18 @@
-import { parseArgument, wrongUse } from '../command-line/command-error.ts'
+import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import {
+  addressIncludesHost,
   formatItemAddress,
+  ITEM_ADDRESS_SYNTAX,
   type ItemKind,
-  namesHost,
   parseItemAddress,
-  SYNTAX,
 } from '../terraform/protocol/item-address.ts'
 
 /**
  * An item as the operator names it. Without `origin`, it matches every host. The mirror validates the version and
  * platform.
  */
-export interface Item {
+export interface ItemArgument {
   readonly kind: ItemKind
   readonly origin?: string
   /** The segments of the address after the host. */
@@ -22,7 +22,7 @@ export interface Item {
 }
 
 /** Stands in for the mirror's default origin during parsing. It is not sent to the mirror. */
-export const DEFAULT_HOST = parseHostname('registry.terraform.io')
+export const PLACEHOLDER_REGISTRY_HOST = parseHostname('registry.terraform.io')
 
 /**
  * Parses the arguments that name one item: `hashicorp/aws`, `hashicorp/aws@5.100.0`,
@@ -30,29 +30,29 @@ export const DEFAULT_HOST = parseHostname('registry.terraform.io')
  * Each may begin with a host.
  * @throws CommandError (usage)
  */
-export function parseItem(args: readonly string[]): Item {
-  const [address = '', version, platform, ...rest] = joinWords(args).split(/\s+/)
-  if (rest.length > 0) throw wrongUse(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
+export function parseItemArgument(args: readonly string[]): ItemArgument {
+  const [address = '', version, platform, ...rest] = joinItemArguments(args).split(/\s+/)
+  if (rest.length > 0) throw usageError(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
   const item = { ...parseAddress(address), ...(version === undefined ? {} : { version }) }
   if (platform === undefined) return item
-  if (!SYNTAX[item.kind].hasPlatforms)
-    throw wrongUse(`${address} is a ${item.kind}, and ${item.kind}s have no platforms`)
+  if (!ITEM_ADDRESS_SYNTAX[item.kind].hasPlatforms)
+    throw usageError(`${address} is a ${item.kind}, and ${item.kind}s have no platforms`)
   return { ...item, platform }
 }
 
 /** Puts a space before the version. An `@` that may end a password stays, so that messages hide the password. */
-export function joinWords(args: readonly string[]): string {
+export function joinItemArguments(args: readonly string[]): string {
   return args.join(' ').replace(/^([^:@]*(?::\d+\/[^:@]*)?)@(?!\S*\/)/, '$1 ')
 }
 
 /** Formats the name as the mirror does, but without a host if none was given. */
-export function formatItem({ origin, path, version, platform }: Item): string {
+export function formatItemArgument({ origin, path, version, platform }: ItemArgument): string {
   const address = (origin === undefined ? path : [origin, ...path]).join('/')
   return [address, version, platform].filter((word) => word !== undefined).join(' ')
 }
 
-function parseAddress(text: string): Item {
-  const item = parseArgument(() => parseItemAddress(text, DEFAULT_HOST))
+function parseAddress(text: string): ItemArgument {
+  const item = parseOrThrowUsageError(() => parseItemAddress(text, PLACEHOLDER_REGISTRY_HOST))
   const [origin = '', ...path] = formatItemAddress(item).split('/')
-  return { kind: item.kind, ...(namesHost(text) && { origin }), path }
+  return { kind: item.kind, ...(addressIncludesHost(text) && { origin }), path }
 }

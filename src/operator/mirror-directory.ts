@@ -4,17 +4,17 @@ import { dirname, join, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { writeAtomically } from '../base/files/replace-file.ts'
-import { packTar, type TarFile, unpackTar } from '../base/files/tar.ts'
+import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CommandError } from '../command-line/command-error.ts'
-import { parseMirrorFolderPath } from '../terraform/protocol/mirror-folder.ts'
+import { parseMirrorDirectoryPath } from '../terraform/protocol/mirror-folder.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
 /** `index.json` or `VERSION.json` of a provider. */
 const METADATA_FILE = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
 
 /** A directory that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
-export interface MirrorDirectory {
+export interface ProviderMirrorDirectory {
   readonly path: string
   /** The relative paths of the provider archives, with slashes. */
   readonly archives: readonly string[]
@@ -23,12 +23,12 @@ export interface MirrorDirectory {
 }
 
 /** @throws CommandError if the directory has no provider archives */
-export async function readMirrorDirectory(path: string): Promise<MirrorDirectory> {
+export async function scanProviderMirrorDirectory(path: string): Promise<ProviderMirrorDirectory> {
   const entries = await readdir(path, { recursive: true, withFileTypes: true })
   const archives = entries
     .filter((entry) => entry.isFile())
     .map((entry) => relative(path, join(entry.parentPath, entry.name)).replaceAll(sep, '/'))
-    .filter((name) => parseMirrorFolderPath(name) !== undefined)
+    .filter((name) => parseMirrorDirectoryPath(name) !== undefined)
     .sort()
   if (archives.length === 0) {
     const expected = 'HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip'
@@ -44,11 +44,17 @@ export async function readMirrorDirectory(path: string): Promise<MirrorDirectory
  * Creates a tar of the archives. The given lock files and the directory's own come first, because they may be needed to
  * verify the archives.
  */
-export function packMirrorDirectory(directory: MirrorDirectory, lockFiles: readonly string[]): Readable {
+export function packProviderMirrorDirectory(
+  directory: ProviderMirrorDirectory,
+  lockFiles: readonly string[],
+): Readable {
   return Readable.from(packTar(listFiles(directory, lockFiles)), { objectMode: false })
 }
 
-async function* listFiles({ path, archives }: MirrorDirectory, lockFiles: readonly string[]): AsyncGenerator<TarFile> {
+async function* listFiles(
+  { path, archives }: ProviderMirrorDirectory,
+  lockFiles: readonly string[],
+): AsyncGenerator<TarInputFile> {
   const own = await readFile(join(path, LOCK_FILE), 'utf8').catch(() => undefined)
   for (const [index, text] of [...lockFiles, ...(own === undefined ? [] : [own])].entries()) {
     const bytes = Buffer.from(text)
@@ -65,12 +71,12 @@ async function* listFiles({ path, archives }: MirrorDirectory, lockFiles: readon
  * the new archives.
  * @throws CommandError for a file that does not belong there, or any error from `bytes`
  */
-export async function unpackMirrorDirectory(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
+export async function unpackProviderMirrorDirectory(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
   const damaged = (cause: unknown) => new CommandError('the mirror sent a damaged tar', { cause })
-  for await (const { name, content } of unpackTar(bytes, damaged)) {
+  for await (const { name, content } of readTarEntries(bytes, damaged)) {
     const target = join(path, name)
     const isMetadata = METADATA_FILE.test(name)
-    if (!isMetadata && parseMirrorFolderPath(name) === undefined) {
+    if (!isMetadata && parseMirrorDirectoryPath(name) === undefined) {
       throw new CommandError(
         `the mirror sent ${JSON.stringify(name.slice(0, 200))}, which does not belong in this directory`,
       )

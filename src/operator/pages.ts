@@ -1,14 +1,14 @@
-import { note, print, printRaw } from '../command-line/terminal/output.ts'
-import { type Column, Table } from '../command-line/terminal/table.ts'
-import type { Page } from './api/client.ts'
-import { noteIndexAge } from './commands/fleet-option.ts'
+import { print, printNotice, printRaw } from '../command-line/terminal/output.ts'
+import { TextTable, type TextTableColumn } from '../command-line/terminal/table.ts'
+import type { AdminListPage } from './api/client.ts'
+import { warnIfBucketIndexStale } from './commands/fleet-option.ts'
 
-export interface PageOptions<Item> {
+export interface PaginatedListOptions<Item> {
   /** One JSON document, `{ "items": […], "next": … }`, instead of a table. */
   readonly json: boolean
   /** Every page, not only the first. */
   readonly all: boolean
-  readonly columns: readonly Column<Item>[]
+  readonly columns: readonly TextTableColumn<Item>[]
   /** The message on standard error if the list is empty. */
   readonly empty: string
   /** Converts an item for the JSON document. */
@@ -21,23 +21,27 @@ export interface PageOptions<Item> {
  * Prints each page as it arrives, so that the list need not fit in memory and the reader can close the pipe early.
  * @throws the same errors as `print`, or any error from `pages`
  */
-export async function printPages<Item>(pages: AsyncIterable<Page<Item>>, options: PageOptions<Item>): Promise<void> {
+export async function printPaginatedList<Item>(
+  pages: AsyncIterable<AdminListPage<Item>>,
+  options: PaginatedListOptions<Item>,
+): Promise<void> {
   const { json, all, columns, empty, extra, toJson = (item) => item } = options
-  const table = new Table(columns)
+  const table = new TextTable(columns)
   let count = 0
   let next: string | null = null
   for await (const page of pages) {
     await (json ? printRaw(formatItems(page.items.map(toJson), count === 0)) : print(table.format(page.items)))
     if (count === 0 && page.replica !== undefined)
-      note(`this is replica ${page.replica}; the bucket may have more, which --fleet lists`)
-    if (count === 0) noteIndexAge(page.indexedAt)
+      printNotice(`this is replica ${page.replica}; the bucket may have more, which --fleet lists`)
+    if (count === 0) warnIfBucketIndexStale(page.indexedAt)
     count += page.items.length
     next = page.next
     if (!all) break
   }
   if (json) await printRaw(`${count === 0 ? START : ''}\n],${JSON.stringify({ next, ...extra }).slice(1)}\n`)
-  else if (count === 0) note(empty)
-  else if (next !== null) note(`there are more; use --all to list everything, or --cursor '${next}' for the next page`)
+  else if (count === 0) printNotice(empty)
+  else if (next !== null)
+    printNotice(`there are more; use --all to list everything, or --cursor '${next}' for the next page`)
 }
 
 const START = '{"items":['

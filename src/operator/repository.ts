@@ -1,9 +1,9 @@
-import { type CachedRepository, RepositoryPage } from '../admin-api/stock.ts'
-import { parseArgument, wrongUse } from '../command-line/command-error.ts'
+import { type CachedRepository, CachedRepositoryPage } from '../admin-api/stock.ts'
+import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
 import {
-  findRepositoryCall,
   formatRepositoryAddress,
   isRepositoryName,
+  parseRepositoryModuleCall,
   parseRepositoryName,
 } from '../terraform/protocol/repository-address.ts'
 import type { AdminClient } from './api/client.ts'
@@ -13,22 +13,24 @@ import type { AdminClient } from './api/client.ts'
  * module's whole `source`. Returns undefined if they name something else.
  * @throws CommandError (usage)
  */
-export function parseRepository(args: readonly string[]): { address: string; version: string | undefined } | undefined {
+export function parseRepositoryArgument(
+  args: readonly string[],
+): { address: string; version: string | undefined } | undefined {
   const [source = '', ref, ...rest] = args.join(' ').trim().split(/\s+/)
   if (!isRepositoryName(source)) return undefined
-  if (rest.length > 0) throw wrongUse('expected git::https://HOST/PATH [REF]')
-  const address = formatRepositoryAddress(parseArgument(() => parseRepositoryName(source)))
-  return { address, version: ref ?? findRepositoryCall(source)?.ref }
+  if (rest.length > 0) throw usageError('expected git::https://HOST/PATH [REF]')
+  const address = formatRepositoryAddress(parseOrThrowUsageError(() => parseRepositoryName(source)))
+  return { address, version: ref ?? parseRepositoryModuleCall(source)?.ref }
 }
 
 /**
  * Like `parseRepositoryArgument`, for commands that work on whole repositories. Returns the address.
  * @throws CommandError (usage)
  */
-export function parseWholeRepository(args: readonly string[]): string | undefined {
-  const named = parseRepository(args)
+export function parseRepositoryWithoutRef(args: readonly string[]): string | undefined {
+  const named = parseRepositoryArgument(args)
   if (named?.version === undefined) return named?.address
-  throw wrongUse(`a git repository is one item with all its refs; write ${named.address}`)
+  throw usageError(`a git repository is one item with all its refs; write ${named.address}`)
 }
 
 /** The repository with this name, if it is cached. @throws CommandError */
@@ -37,5 +39,6 @@ export async function findCachedRepository(
   address: string,
   scope?: 'fleet',
 ): Promise<CachedRepository | undefined> {
-  return (await client.request({ path: ['repositories'], query: { address, scope }, schema: RepositoryPage })).items[0]
+  return (await client.request({ path: ['repositories'], query: { address, scope }, schema: CachedRepositoryPage }))
+    .items[0]
 }

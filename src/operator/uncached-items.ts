@@ -1,23 +1,27 @@
-import { WarmStarted } from '../admin-api/warm.ts'
-import { attempt } from '../base/errors.ts'
-import { note } from '../command-line/terminal/output.ts'
+import { WarmStartedResponse } from '../admin-api/warm.ts'
+import { tryOrUndefined } from '../base/errors.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
 import type { AdminClient } from './api/client.ts'
 import { Refusal } from './api/failure.ts'
-import { findCached } from './cached-items.ts'
-import { formatItem, type Item, parseItem } from './item.ts'
+import { fetchCachedItems } from './cached-items.ts'
+import { formatItemArgument, type ItemArgument, parseItemArgument } from './item.ts'
 import { watchJob } from './job/watch.ts'
 
 /* Scripts pass the rows of `list` to other commands, and those rows include in-house versions that are not cached. */
 
 /** True if `error` only means that an item is not cached, although `list` shows it under this name. */
-export async function isListedUncached(client: AdminClient, item: Item, error: unknown): Promise<boolean> {
+export async function isUncachedInHouseItemError(
+  client: AdminClient,
+  item: ItemArgument,
+  error: unknown,
+): Promise<boolean> {
   if (!(error instanceof Refusal) || error.problem.code !== 'ITEM_NOT_FOUND' || item.origin === undefined) return false
-  const listed = await findCached(client, item, { published: true }).catch(() => undefined)
+  const listed = await fetchCachedItems(client, item, { published: true }).catch(() => undefined)
   return listed?.items.some(({ cachedAt }) => cachedAt === null) === true
 }
 
 /** Sends a request that needs a cached copy. If `args` name a listed but uncached version, fetches it and retries. */
-export async function withCachedCopy<T>(
+export async function warmAndRetryIfUncached<T>(
   client: AdminClient,
   args: readonly string[],
   send: () => Promise<T>,
@@ -25,13 +29,13 @@ export async function withCachedCopy<T>(
   try {
     return await send()
   } catch (error) {
-    const item = attempt(() => parseItem(args))
-    if (item?.version === undefined || !(await isListedUncached(client, item, error))) throw error
+    const item = tryOrUndefined(() => parseItemArgument(args))
+    if (item?.version === undefined || !(await isUncachedInHouseItemError(client, item, error))) throw error
     const { version, platform = '*', ...address } = item
-    const selection = { [`${item.kind}s`]: [{ source: formatItem(address), version }] }
+    const selection = { [`${item.kind}s`]: [{ source: formatItemArgument(address), version }] }
     const body = { ...selection, platforms: [platform], followModules: false }
-    const { id } = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmStarted })
-    note(`${formatItem(item)} is not cached, so job ${id} fetches it from its in-house origin first`)
+    const { id } = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmStartedResponse })
+    printNotice(`${formatItemArgument(item)} is not cached, so job ${id} fetches it from its in-house origin first`)
     await watchJob(client, id, { quiet: true, onInterrupt: 'cancel' })
     return await send()
   }

@@ -5,25 +5,25 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { finish } from '../client/laptop.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { waitForProcessResult } from '../client/laptop.ts'
 import { type SpawnedMirror, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 
-import { type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
+import { startReleaseSite, type TestReleaseSite } from '../fixtures/release-site.ts'
 
 const TOKEN = 'a-token-that-is-long-enough-for-the-mirror'
 
 let directory: string
 let origin: TestOrigin
-let site: ReleaseSite
+let site: TestReleaseSite
 let mirror: SpawnedMirror
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-action-'))
   // A runner gets the repository without its node_modules.
   for (const path of ['action', 'src', 'package.json']) {
-    await cp(join(PROJECT, path), join(directory, path), { recursive: true })
+    await cp(join(PROJECT_ROOT, path), join(directory, path), { recursive: true })
   }
   origin = await startOrigin()
   site = await startReleaseSite()
@@ -38,7 +38,7 @@ afterAll(async () => {
 
 /** Runs the action as a runner does: every declared input is a variable, and files carry the results to later steps. */
 async function runAction(inputs: Record<string, string>, variables: NodeJS.ProcessEnv = {}) {
-  const action = parse(await readFile(join(PROJECT, 'action.yml'), 'utf8'))
+  const action = parse(await readFile(join(PROJECT_ROOT, 'action.yml'), 'utf8'))
   expect(Object.keys(action.inputs)).toEqual(expect.arrayContaining(Object.keys(inputs)))
   const temp = await mkdtemp(join(directory, 'runner temp '))
   const files = { GITHUB_PATH: `${temp}/path`, GITHUB_ENV: `${temp}/env`, GITHUB_OUTPUT: `${temp}/output` }
@@ -49,10 +49,12 @@ async function runAction(inputs: Record<string, string>, variables: NodeJS.Proce
   ])
   const job = { HOME: temp, PATH: '/usr/bin:/bin', TERRAMIRROR_TOKEN: TOKEN, ...variables }
   const env = { ...job, RUNNER_TEMP: temp, ...files, ...Object.fromEntries(given) }
-  const result = await finish(spawn(process.execPath, [action.runs.main], { cwd: directory, env }))
+  const result = await waitForProcessResult(spawn(process.execPath, [action.runs.main], { cwd: directory, env }))
   const [path, added, output] = await Promise.all(Object.values(files).map((file) => readFile(file, 'utf8')))
   const runStep = (line: string) =>
-    finish(spawn('sh', ['-ec', line], { cwd: temp, env: { ...job, PATH: `${path?.trim()}:${job.PATH}` } }))
+    waitForProcessResult(
+      spawn('sh', ['-ec', line], { cwd: temp, env: { ...job, PATH: `${path?.trim()}:${job.PATH}` } }),
+    )
   return { ...result, path, added, output, runStep }
 }
 

@@ -3,21 +3,21 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { startProxy } from '../fixtures/proxy-fixture.ts'
-import { type CommandRun, runCommand } from '../fixtures/run-command.ts'
-import { startTeamsOrigin, tokenOf, twoTeams } from '../server/access/two-teams.ts'
+import { startForwardProxy } from '../fixtures/proxy-fixture.ts'
+import { type CommandResult, runCommand } from '../fixtures/run-command.ts'
+import { getTestToken, startTwoTeamsOrigin, twoTeamsConfig } from '../server/access/two-teams.ts'
 
 /** Only the proxy can reach this name. */
 const NAME = 'mirror.invalid'
-const TOKEN = tokenOf('red')
+const TOKEN = getTestToken('red')
 const opened = new AsyncDisposableStack()
 let mirror: TestMirror
 
 beforeAll(async () => {
-  const origin = opened.use(await startTeamsOrigin(['1.0.0']))
+  const origin = opened.use(await startTwoTeamsOrigin(['1.0.0']))
   const listen = { port: 0, tls: { auto: true, names: [NAME] } }
   const admin = { listen: { port: 0 }, token: TOKEN }
-  mirror = opened.use(await startMirror({ origin, config: { ...twoTeams(), listen, admin } }))
+  mirror = opened.use(await startMirror({ origin, config: { ...twoTeamsConfig(), listen, admin } }))
 })
 afterAll(() => opened.disposeAsync())
 
@@ -25,7 +25,7 @@ type Env = Record<string, string>
 interface Family {
   readonly name: string
   readonly listener: 'url' | 'adminUrl'
-  readonly run: (files: { ca: string; token: string }, env: Env) => Promise<CommandRun>
+  readonly run: (files: { ca: string; token: string }, env: Env) => Promise<CommandResult>
   /** What it prints once the mirror has accepted the token. */
   readonly success: string
 }
@@ -62,7 +62,7 @@ interface Setup {
 
 describe.each(FAMILIES)('the mirror connection of $name', ({ name, listener, run, success }) => {
   async function connect({ ca = String, token = TOKEN, env = (proxy) => ({ HTTPS_PROXY: `http://${proxy}` }) }: Setup) {
-    await using proxy = await startProxy(Number(new URL(mirror[listener]).port))
+    await using proxy = await startForwardProxy(Number(new URL(mirror[listener]).port))
     const files = { ca: join(mirror.directory, 'given-ca'), token: join(mirror.directory, 'given-token') }
     await writeFile(files.ca, ca(mirror.caPem))
     await writeFile(files.token, token)

@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
-import { FLAGS, VARIABLES } from '../../src/base/runtime/packed-node.ts'
-import { run } from './load.ts'
-import { HOST, type OriginPorts } from './origin-files.ts'
-import { Service } from './service.ts'
+import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/packed-node.ts'
+import { runBenchTool } from './load.ts'
+import { BENCH_REGISTRY_HOST, type OriginPorts } from './origin-files.ts'
+import { MonitoredProcess } from './service.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -19,7 +19,7 @@ export interface CertificateFiles {
 }
 
 /** How a mirror of the benchmark differs from the usual one. */
-export interface MirrorSettings {
+export interface BenchMirrorSettings {
   readonly tls: boolean
   /** Whether every request is logged. */
   readonly accessLog?: boolean
@@ -40,7 +40,7 @@ export interface MirrorSettings {
 
 /** A mirror as `npm start` starts it, except for its port and log file. */
 export interface BenchMirror extends AsyncDisposable {
-  readonly service: Service
+  readonly service: MonitoredProcess
   readonly url: string
   readonly port: number
   readonly dataDir: string
@@ -52,8 +52,8 @@ export interface BenchMirror extends AsyncDisposable {
 
 /** The command of `npm start`, or the same with another program. */
 function startCommand(main = 'dist/terramirror.js'): [string, ...string[]] {
-  const variables = Object.entries(VARIABLES).map((pair) => pair.join('='))
-  return ['env', ...variables, process.execPath, ...FLAGS, main, 'serve']
+  const variables = Object.entries(SERVER_NODE_ENVIRONMENT).map((pair) => pair.join('='))
+  return ['env', ...variables, process.execPath, ...SERVER_NODE_FLAGS, main, 'serve']
 }
 
 /**
@@ -64,7 +64,7 @@ export async function startBenchMirror(parts: {
   directory: string
   certificate: CertificateFiles
   origin: OriginPorts
-  settings: MirrorSettings
+  settings: BenchMirrorSettings
 }): Promise<BenchMirror> {
   const { directory, certificate, origin, settings } = parts
   const { certFile, keyFile, caFile } = certificate
@@ -75,7 +75,7 @@ export async function startBenchMirror(parts: {
     listen: { port: 0, tls: settings.tls ? { certFile, keyFile } : 'off' },
     dataDir,
     stateDir: join(directory, 'state'),
-    origins: { [HOST]: { address: `127.0.0.1:${settings.slow ? origin.slow : origin.fast}`, caFile } },
+    origins: { [BENCH_REGISTRY_HOST]: { address: `127.0.0.1:${settings.slow ? origin.slow : origin.fast}`, caFile } },
     ...(settings.delivery === undefined ? {} : { archives: { delivery: settings.delivery } }),
     log: { level: settings.accessLog ? 'info' : 'warn', format: 'json' },
     ...settings.config,
@@ -83,7 +83,7 @@ export async function startBenchMirror(parts: {
   await writeFile(configFile, stringify(config))
   const logFile = join(directory, 'log')
   const startedAt = performance.now()
-  const service = new Service({
+  const service = new MonitoredProcess({
     command: [...startCommand(settings.main), '--config', configFile],
     logFile,
     cwd: ROOT,
@@ -95,7 +95,7 @@ export async function startBenchMirror(parts: {
     const readyMs = performance.now() - startedAt
     return {
       ...{ service, url, port: Number(port), dataDir, readyMs },
-      at: (path) => `${url}providers/${HOST}/${path}`,
+      at: (path) => `${url}providers/${BENCH_REGISTRY_HOST}/${path}`,
       [Symbol.asyncDispose]: () => service[Symbol.asyncDispose](),
     }
   } catch (error) {
@@ -105,9 +105,9 @@ export async function startBenchMirror(parts: {
 }
 
 /** Returns the `VERSION.json` at `url` as soon as it has an `h1:`. @throws Error after a minute */
-export async function waitForH1(url: string, caFile: string): Promise<string> {
+export async function waitForH1Hash(url: string, caFile: string): Promise<string> {
   for (let tries = 0; tries < 300; tries++) {
-    const document = await run('curl', ['-fsS', '--cacert', caFile, url])
+    const document = await runBenchTool('curl', ['-fsS', '--cacert', caFile, url])
     if (document.includes('"h1:')) return document
     await sleep(200)
   }
@@ -118,7 +118,7 @@ export async function waitForH1(url: string, caFile: string): Promise<string> {
 export const LOOP_DELAY_ENV = { NODE_OPTIONS: `--import=${new URL('./loop-delay.ts', import.meta.url)}` }
 
 /** The longest block since the last call, in ms. */
-export async function loopDelay({ service }: BenchMirror): Promise<number> {
+export async function readLongestEventLoopBlock({ service }: BenchMirror): Promise<number> {
   const reported = service.waitForLine(/^loop delay ([\d.]+) ms$/m)
   service.child.kill('SIGUSR2')
   const [, ms] = await reported
@@ -126,13 +126,13 @@ export async function loopDelay({ service }: BenchMirror): Promise<number> {
 }
 
 /** The number on the setup page of a mirror without TLS. NaN until the inventory is complete. */
-export async function countPackages({ url }: BenchMirror): Promise<number> {
+export async function countCachedPackages({ url }: BenchMirror): Promise<number> {
   const page = await (await fetch(url, { headers: { accept: 'text/html' } })).text()
   return Number(/([\d,]+) packages? cached/.exec(page)?.[1]?.replaceAll(',', ''))
 }
 
 /** @throws Error after five minutes */
-export async function until(condition: () => Promise<boolean>, stepMs = 20): Promise<void> {
+export async function pollUntil(condition: () => Promise<boolean>, stepMs = 20): Promise<void> {
   const limit = performance.now() + 300_000
   while (!(await condition())) {
     if (performance.now() > limit) throw new Error(`still false after five minutes: ${condition}`)

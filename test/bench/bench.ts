@@ -3,33 +3,33 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { measureArchives } from './archives.ts'
-import { measureBeside } from './beside.ts'
-import { measureClients } from './clients.ts'
-import { measureCold } from './cold.ts'
-import { measureDocuments, measureToken } from './documents.ts'
-import { measureGit } from './git.ts'
-import { measureGrowth } from './growth.ts'
-import { measureH1 } from './h1.ts'
-import { measureInit } from './init.ts'
-import { measureManyRoots } from './many-roots.ts'
+import { measureCachedArchiveThroughput } from './archives.ts'
+import { measureLatencyDuringDownloads } from './beside.ts'
+import { measureMemoryWithManyClients } from './clients.ts'
+import { measureUncachedDownloads } from './cold.ts'
+import { measureMetadataThroughput, measureTokenAuthOverhead } from './documents.ts'
+import { measureLatencyDuringGitClones } from './git.ts'
+import { measureJobsAsCacheGrows } from './growth.ts'
+import { measureH1HashTime } from './h1.ts'
+import { measureTerraformInit } from './init.ts'
+import { measureManyRootModules } from './many-roots.ts'
 import { measureMemory } from './memory.ts'
-import { measureMorning } from './morning.ts'
+import { measureConcurrentInits } from './morning.ts'
 import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
 import {
   describeMachine,
-  formatFigures,
-  formatPlainSection,
-  parseFigures,
-  replaceSections,
-  replaceSummary,
+  formatPerformancePage,
+  formatSectionForTerminal,
+  mergeReportSections,
+  parsePerformancePage,
+  replacePerformanceSummary,
 } from './report.ts'
-import type { Section } from './row.ts'
-import { measureSeed } from './seed.ts'
-import { openStage, type Stage } from './stage.ts'
-import { measureStart } from './start.ts'
-import { measureStock } from './stock.ts'
-import { assertTools, type Tool } from './tools.ts'
+import type { BenchReportSection } from './row.ts'
+import { measureSeedImport } from './seed.ts'
+import { type BenchEnvironment, openBenchEnvironment } from './stage.ts'
+import { measureStartupTime } from './start.ts'
+import { measureLargeInventory } from './stock.ts'
+import { assertToolsInstalled, type BenchToolName } from './tools.ts'
 
 const USAGE = `npm run bench -- [--only NAME,NAME] [--rounds N] [--write]
 
@@ -42,25 +42,27 @@ Measures terraform init and the server against their peers on this machine, and 
 `
 const DOCS = new URL('../../docs/', import.meta.url)
 
-const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stage: Stage) => Promise<Section> }>> = {
-  init: { tools: ['terraform', 'terragrunt'], measure: measureInit },
+const SECTIONS: Readonly<
+  Record<string, { tools: readonly BenchToolName[]; measure: (stage: BenchEnvironment) => Promise<BenchReportSection> }>
+> = {
+  init: { tools: ['terraform', 'terragrunt'], measure: measureTerraformInit },
   plain: { tools: ['terraform', 'tofu'], measure: measurePlainInit },
   requests: { tools: ['terraform', 'tofu'], measure: measureOriginRequests },
-  roots: { tools: ['terraform', 'terragrunt'], measure: measureManyRoots },
-  documents: { tools: ['wrk', 'taskset'], measure: measureDocuments },
-  archives: { tools: ['taskset'], measure: measureArchives },
-  cold: { tools: [], measure: measureCold },
-  beside: { tools: ['wrk', 'taskset'], measure: measureBeside },
-  git: { tools: ['wrk', 'taskset'], measure: measureGit },
-  h1: { tools: ['unzip', 'openssl'], measure: measureH1 },
-  start: { tools: [], measure: measureStart },
-  seed: { tools: ['openssl'], measure: measureSeed },
+  roots: { tools: ['terraform', 'terragrunt'], measure: measureManyRootModules },
+  documents: { tools: ['wrk', 'taskset'], measure: measureMetadataThroughput },
+  archives: { tools: ['taskset'], measure: measureCachedArchiveThroughput },
+  cold: { tools: [], measure: measureUncachedDownloads },
+  beside: { tools: ['wrk', 'taskset'], measure: measureLatencyDuringDownloads },
+  git: { tools: ['wrk', 'taskset'], measure: measureLatencyDuringGitClones },
+  h1: { tools: ['unzip', 'openssl'], measure: measureH1HashTime },
+  start: { tools: [], measure: measureStartupTime },
+  seed: { tools: ['openssl'], measure: measureSeedImport },
   memory: { tools: [], measure: measureMemory },
-  stock: { tools: [], measure: measureStock },
-  growth: { tools: [], measure: measureGrowth },
-  token: { tools: ['wrk', 'taskset'], measure: measureToken },
-  clients: { tools: [], measure: measureClients },
-  morning: { tools: ['taskset'], measure: measureMorning },
+  stock: { tools: [], measure: measureLargeInventory },
+  growth: { tools: [], measure: measureJobsAsCacheGrows },
+  token: { tools: ['wrk', 'taskset'], measure: measureTokenAuthOverhead },
+  clients: { tools: [], measure: measureMemoryWithManyClients },
+  morning: { tools: ['taskset'], measure: measureConcurrentInits },
 }
 
 try {
@@ -101,33 +103,33 @@ async function main(): Promise<number> {
 async function measureAll(
   names: readonly string[],
   { rounds, write }: { rounds: number; write: boolean },
-): Promise<Section[]> {
-  await using stage = await openStage(rounds)
-  const sections: Section[] = []
+): Promise<BenchReportSection[]> {
+  await using stage = await openBenchEnvironment(rounds)
+  const sections: BenchReportSection[] = []
   for (const name of names) {
     console.error(`Measuring ${name}…`)
     const section = await SECTIONS[name]?.measure(stage)
     if (section === undefined) continue
     sections.push(section)
-    console.log(`${formatPlainSection(section)}\n`)
+    console.log(`${formatSectionForTerminal(section)}\n`)
     if (write) writePages({ ...section, method: `${section.method}\n\n${describeMachine(rounds)}` })
   }
   return sections
 }
 
-function writePages(section: Section): void {
+function writePages(section: BenchReportSection): void {
   const figures = new URL('internals/performance-figures.md', DOCS)
-  const sections = replaceSections(parseFigures(readFileSync(figures, 'utf8')), [section])
-  writeFileSync(figures, formatFigures(sections))
+  const sections = mergeReportSections(parsePerformancePage(readFileSync(figures, 'utf8')), [section])
+  writeFileSync(figures, formatPerformancePage(sections))
   const summary = new URL('comparison.md', DOCS)
-  writeFileSync(summary, replaceSummary(readFileSync(summary, 'utf8'), sections))
+  writeFileSync(summary, replacePerformanceSummary(readFileSync(summary, 'utf8'), sections))
 }
 
 /** @throws Error that says what is missing */
 function assertMachine(names: readonly string[]): void {
   if (process.platform !== 'linux') throw new Error('the benchmark reads /proc: it runs on Linux alone')
   if (cpus().length < 2) throw new Error('the benchmark needs two cores: one for servers, one for clients')
-  assertTools(['nginx', 'curl', ...names.flatMap((name) => SECTIONS[name]?.tools ?? [])])
+  assertToolsInstalled(['nginx', 'curl', ...names.flatMap((name) => SECTIONS[name]?.tools ?? [])])
 }
 
 /**

@@ -1,8 +1,8 @@
-import { waitForH1 } from './bench-mirror.ts'
-import { download } from './load.ts'
-import { Rounds } from './rounds.ts'
-import { below, quantity, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
+import { waitForH1Hash } from './bench-mirror.ts'
+import { downloadWithCurl } from './load.ts'
+import { BenchmarkRounds } from './rounds.ts'
+import { type BenchReportSection, formatMeasurement, rowWithoutTarget, rowWithUpperLimit } from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
 
 const CLIENTS = 200
 const ROUNDS = 3
@@ -15,7 +15,7 @@ const METHOD = `Peak resident memory while clients download a cached archive of 
 in the rows that say "after a fetch". After a fetch, it has also loaded the code for origins and signatures, and started the thread for \`h1:\`.
 Clients share buffers only if they download the same archive.`
 
-export async function measureClients(stage: Stage): Promise<Section> {
+export async function measureMemoryWithManyClients(stage: BenchEnvironment): Promise<BenchReportSection> {
   await stage.publishOnce({
     provider: 'bench/crowd',
     version: '1.0.0',
@@ -28,7 +28,7 @@ export async function measureClients(stage: Stage): Promise<Section> {
     platforms: PLATFORMS,
     archiveBytes: ARCHIVE_BYTES,
   })
-  const memory = new Rounds<'different' | 'afterFetch' | 'all' | 'each'>()
+  const memory = new BenchmarkRounds<'different' | 'afterFetch' | 'all' | 'each'>()
   for (let round = 0; round < Math.min(stage.rounds, ROUNDS); round++) {
     const { dataDir, peakMB } = await serve(stage, CLIENTS)
     const half = await serve(stage, CLIENTS / 2, dataDir)
@@ -39,30 +39,37 @@ export async function measureClients(stage: Stage): Promise<Section> {
     memory.add('each', (all.peakMB - half.peakMB) / (CLIENTS / 2))
   }
   const rows = [
-    below(`${CLIENTS} clients`, 180, 'MB', memory.spread('all')),
-    below(`${CLIENTS} clients, right after a fetch`, 180, 'MB', memory.spread('afterFetch')),
-    told(
+    rowWithUpperLimit(`${CLIENTS} clients`, 180, 'MB', memory.spread('all')),
+    rowWithUpperLimit(`${CLIENTS} clients, right after a fetch`, 180, 'MB', memory.spread('afterFetch')),
+    rowWithoutTarget(
       `${CLIENTS} clients of ${PLATFORMS.length} archives, right after a fetch of each`,
-      quantity(memory.spread('different'), 'MB'),
+      formatMeasurement(memory.spread('different'), 'MB'),
     ),
-    told(`each additional client from ${CLIENTS / 2} to ${CLIENTS}`, quantity(memory.spread('each'), 'MB')),
+    rowWithoutTarget(
+      `each additional client from ${CLIENTS / 2} to ${CLIENTS}`,
+      formatMeasurement(memory.spread('each'), 'MB'),
+    ),
   ]
   return { title: 'Memory with many clients', method: METHOD, rows }
 }
 
-async function serveDifferent(stage: Stage): Promise<number> {
+async function serveDifferent(stage: BenchEnvironment): Promise<number> {
   await using mirror = await stage.startMirror({ tls: true })
   const urls = PLATFORMS.map((platform) => mirror.at(`bench/many/1.0.0/${platform}/archive.zip`))
-  for (const url of urls) await download(url, stage)
-  await Promise.all(urls.map((url) => download(url, { ...stage, clients: CLIENTS / urls.length })))
+  for (const url of urls) await downloadWithCurl(url, stage)
+  await Promise.all(urls.map((url) => downloadWithCurl(url, { ...stage, clients: CLIENTS / urls.length })))
   return mirror.service.peakMB()
 }
 
 /** Without `dataDir`, the mirror fetches the archive first. */
-async function serve(stage: Stage, clients: number, dataDir?: string): Promise<{ dataDir: string; peakMB: number }> {
+async function serve(
+  stage: BenchEnvironment,
+  clients: number,
+  dataDir?: string,
+): Promise<{ dataDir: string; peakMB: number }> {
   await using mirror = await stage.startMirror({ tls: true, ...(dataDir === undefined ? {} : { dataDir }) })
-  await download(mirror.at(ARCHIVE), stage)
-  if (dataDir === undefined) await waitForH1(mirror.at('bench/crowd/1.0.0.json'), stage.caFile)
-  await download(mirror.at(ARCHIVE), { ...stage, clients })
+  await downloadWithCurl(mirror.at(ARCHIVE), stage)
+  if (dataDir === undefined) await waitForH1Hash(mirror.at('bench/crowd/1.0.0.json'), stage.caFile)
+  await downloadWithCurl(mirror.at(ARCHIVE), { ...stage, clients })
   return { dataDir: mirror.dataDir, peakMB: mirror.service.peakMB() }
 }

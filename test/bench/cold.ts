@@ -1,31 +1,39 @@
-import { ARCHIVE, ARCHIVE_BYTES, publishArchive } from './archives.ts'
-import { type BenchMirror, waitForH1 } from './bench-mirror.ts'
-import { latencyDuring, PACE } from './document-latency.ts'
-import { download } from './load.ts'
-import { HOST } from './origin-files.ts'
-import { Rounds, spreadOf } from './rounds.ts'
-import { atMost, below, quantity, type Row, type Section, times, told } from './row.ts'
-import { type Peer, SLOW_RATE, type Stage } from './stage.ts'
+import { BENCH_ARCHIVE_BYTES, BENCH_ARCHIVE_PATH, publishBenchArchive } from './archives.ts'
+import { type BenchMirror, waitForH1Hash } from './bench-mirror.ts'
+import { measureP99LatencyDuring, PROBE_REQUESTS_PER_SECOND } from './document-latency.ts'
+import { downloadWithCurl } from './load.ts'
+import { BENCH_REGISTRY_HOST } from './origin-files.ts'
+import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
+import {
+  type BenchReportRow,
+  type BenchReportSection,
+  formatMeasurement,
+  formatRatio,
+  rowWithMaxRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
+import { type BenchEnvironment, type NginxBaseline, SLOW_ORIGIN_RATE } from './stage.ts'
 
 const SLOW_ROUNDS = 3
 const CONCURRENT_CLIENTS = 100
 const CONCURRENT_ROUNDS = 3
-const FILE = `releases/${HOST}/bench/archive/1.0.0/linux_amd64/terraform-provider-archive_1.0.0_linux_amd64.zip`
+const FILE = `releases/${BENCH_REGISTRY_HOST}/bench/archive/1.0.0/linux_amd64/terraform-provider-archive_1.0.0_linux_amd64.zip`
 
 const WARM_UP = { provider: 'bench/warmup', version: '1.0.0' }
 
-const METHOD = `Time until the client has the last byte of an uncached archive of ${ARCHIVE_BYTES / 1e6} MB. No process is pinned to a core.
+const METHOD = `Time until the client has the last byte of an uncached archive of ${BENCH_ARCHIVE_BYTES / 1e6} MB. No process is pinned to a core.
 
-- The origin is nginx, at full speed or with \`limit_rate ${SLOW_RATE}\`.
+- The origin is nginx, at full speed or with \`limit_rate ${SLOW_ORIGIN_RATE}\`.
 - "Verified" is the default: clients get the first byte after the whole archive is verified. "Progressive" is \`archives.delivery: progressive\`.
 - The peer is nginx with \`proxy_cache\` and \`proxy_cache_lock\`. It stores the archive without hashing it or syncing it to disk.
-- Metadata latency is measured at ${PACE} requests per second during a progressive download.
+- Metadata latency is measured at ${PROBE_REQUESTS_PER_SECOND} requests per second during a progressive download.
 - The ${CONCURRENT_CLIENTS} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
 
 /** How long a client waits for an uncached archive. */
-export async function measureCold(stage: Stage): Promise<Section> {
-  await publishArchive(stage)
-  await stage.publishOnce({ ...WARM_UP, platforms: ['linux_amd64'], archiveBytes: ARCHIVE_BYTES })
+export async function measureUncachedDownloads(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(stage)
+  await stage.publishOnce({ ...WARM_UP, platforms: ['linux_amd64'], archiveBytes: BENCH_ARCHIVE_BYTES })
   await using peer = await stage.startPeer()
   await stage.archiveFetches()
   const rows = [
@@ -37,49 +45,61 @@ export async function measureCold(stage: Stage): Promise<Section> {
   return { title: 'Uncached archives', method: METHOD, rows }
 }
 
-async function measureFast(stage: Stage, peer: Peer): Promise<Row[]> {
-  const seconds = await Rounds.run(stage.rounds, {
+async function measureFast(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  const seconds = await BenchmarkRounds.run(stage.rounds, {
     verified: () => fetchByMirror(stage, {}),
     nginx: () => fetchByNginx(stage, `https://localhost:${peer.ports.cachedOrigin}/`),
   })
-  return [told('fast origin, verified, compared with a cache miss in nginx', times(seconds.ratio('verified', 'nginx')))]
+  return [
+    rowWithoutTarget(
+      'fast origin, verified, compared with a cache miss in nginx',
+      formatRatio(seconds.ratio('verified', 'nginx')),
+    ),
+  ]
 }
 
-async function measureSlow(stage: Stage): Promise<Row[]> {
-  const seconds = await Rounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
+async function measureSlow(stage: BenchEnvironment): Promise<BenchReportRow[]> {
+  const seconds = await BenchmarkRounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
     mirror: () => fetchByMirror(stage, { slow: true, delivery: 'progressive' }),
     verified: () => fetchByMirror(stage, { slow: true }),
     direct: () => fetchDirectly(stage, stage.origin.slow),
   })
   return [
-    atMost('origin at 50 MB/s, progressive, compared with a direct download', 1.05, seconds.ratio('mirror', 'direct')),
-    told('origin at 50 MB/s, verified, compared with a direct download', times(seconds.ratio('verified', 'direct'))),
+    rowWithMaxRatio(
+      'origin at 50 MB/s, progressive, compared with a direct download',
+      1.05,
+      seconds.ratio('mirror', 'direct'),
+    ),
+    rowWithoutTarget(
+      'origin at 50 MB/s, verified, compared with a direct download',
+      formatRatio(seconds.ratio('verified', 'direct')),
+    ),
   ]
 }
 
-async function measureMetadataLatency(stage: Stage): Promise<Row[]> {
+async function measureMetadataLatency(stage: BenchEnvironment): Promise<BenchReportRow[]> {
   const latency = async (slow: boolean): Promise<number> => {
     await using mirror = await stage.startMirror({ tls: true, delivery: 'progressive', slow })
     await warmUp(stage, mirror)
-    await download(mirror.at('bench/archive/1.0.0.json'), stage)
+    await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
     const document = mirror.at(`${WARM_UP.provider}/${WARM_UP.version}.json`)
-    return await latencyDuring(stage, document, () => download(mirror.at(ARCHIVE), stage))
+    return await measureP99LatencyDuring(stage, document, () => downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage))
   }
-  const ms = await Rounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
+  const ms = await BenchmarkRounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
     fast: () => latency(false),
     slow: () => latency(true),
   })
   await stage.archiveFetches()
   return [
-    below('metadata latency, p99, fast origin', 10, 'ms', ms.spread('fast')),
-    below('metadata latency, p99, origin at 50 MB/s', 10, 'ms', ms.spread('slow')),
+    rowWithUpperLimit('metadata latency, p99, fast origin', 10, 'ms', ms.spread('fast')),
+    rowWithUpperLimit('metadata latency, p99, origin at 50 MB/s', 10, 'ms', ms.spread('slow')),
   ]
 }
 
-async function measureConcurrentClients(stage: Stage, peer: Peer): Promise<Row[]> {
+async function measureConcurrentClients(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   const memory: number[] = []
   const alone: number[] = []
-  const crowd = await Rounds.run(Math.min(stage.rounds, CONCURRENT_ROUNDS), {
+  const crowd = await BenchmarkRounds.run(Math.min(stage.rounds, CONCURRENT_ROUNDS), {
     mirror: async () => {
       alone.push(await fetchByMirror(stage, { tls: false }))
       return fetchByMirror(stage, { tls: false, clients: CONCURRENT_CLIENTS, onPeak: (MB) => memory.push(MB) })
@@ -87,21 +107,27 @@ async function measureConcurrentClients(stage: Stage, peer: Peer): Promise<Row[]
     nginx: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedOriginPlain}/`, CONCURRENT_CLIENTS),
   })
   return [
-    atMost(`${CONCURRENT_CLIENTS} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
-    told(`${CONCURRENT_CLIENTS} clients, mirror`, quantity(crowd.spread('mirror'), 's')),
-    told(`${CONCURRENT_CLIENTS} clients, nginx`, quantity(crowd.spread('nginx'), 's')),
-    told(`1 client over plain HTTP, mirror`, quantity(spreadOf(alone), 's')),
-    told(`${CONCURRENT_CLIENTS} clients, compared with 1 client`, times(ratioOf(crowd.spread('mirror'), alone))),
-    told(`${CONCURRENT_CLIENTS} clients, peak memory`, quantity(spreadOf(memory), 'MB')),
+    rowWithMaxRatio(`${CONCURRENT_CLIENTS} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
+    rowWithoutTarget(`${CONCURRENT_CLIENTS} clients, mirror`, formatMeasurement(crowd.spread('mirror'), 's')),
+    rowWithoutTarget(`${CONCURRENT_CLIENTS} clients, nginx`, formatMeasurement(crowd.spread('nginx'), 's')),
+    rowWithoutTarget(`1 client over plain HTTP, mirror`, formatMeasurement(computeMedianAndRange(alone), 's')),
+    rowWithoutTarget(
+      `${CONCURRENT_CLIENTS} clients, compared with 1 client`,
+      formatRatio(ratioOf(crowd.spread('mirror'), alone)),
+    ),
+    rowWithoutTarget(
+      `${CONCURRENT_CLIENTS} clients, peak memory`,
+      formatMeasurement(computeMedianAndRange(memory), 'MB'),
+    ),
   ]
 }
 
-function ratioOf({ median }: { median: number }, alone: readonly number[]): ReturnType<typeof spreadOf> {
-  return spreadOf(alone.map((seconds) => median / seconds))
+function ratioOf({ median }: { median: number }, alone: readonly number[]): ReturnType<typeof computeMedianAndRange> {
+  return computeMedianAndRange(alone.map((seconds) => median / seconds))
 }
 
 async function fetchByMirror(
-  stage: Stage,
+  stage: BenchEnvironment,
   options: {
     slow?: boolean
     delivery?: 'progressive'
@@ -117,8 +143,8 @@ async function fetchByMirror(
     ...(delivery === undefined ? {} : { delivery }),
   })
   if (!slow) await warmUp(stage, mirror)
-  await download(mirror.at('bench/archive/1.0.0.json'), stage)
-  const { seconds } = await download(mirror.at(ARCHIVE), { ...stage, clients })
+  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
+  const { seconds } = await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...stage, clients })
   onPeak?.(mirror.service.peakMB())
   const fetches = await stage.archiveFetches()
   if (fetches !== 1) throw new Error(`the origin was asked for the archive ${fetches} times`)
@@ -126,26 +152,26 @@ async function fetchByMirror(
 }
 
 /** Brings the mirror to a steady state: its code is compiled, and nothing is being hashed. */
-async function warmUp(stage: Stage, mirror: BenchMirror): Promise<void> {
+async function warmUp(stage: BenchEnvironment, mirror: BenchMirror): Promise<void> {
   const { provider, version } = WARM_UP
-  await download(mirror.at(`${provider}/${version}.json`), stage)
-  await download(mirror.at(`${provider}/${version}/linux_amd64/archive.zip`), stage)
-  await waitForH1(mirror.at(`${provider}/${version}.json`), stage.caFile)
+  await downloadWithCurl(mirror.at(`${provider}/${version}.json`), stage)
+  await downloadWithCurl(mirror.at(`${provider}/${version}/linux_amd64/archive.zip`), stage)
+  await waitForH1Hash(mirror.at(`${provider}/${version}.json`), stage.caFile)
   await stage.archiveFetches()
 }
 
 let misses = 0
 
-async function fetchByNginx(stage: Stage, base: string, clients = 1): Promise<number> {
+async function fetchByNginx(stage: BenchEnvironment, base: string, clients = 1): Promise<number> {
   misses += 1
-  const { seconds } = await download(`${base}${FILE}?miss=${misses}`, { ...stage, clients })
+  const { seconds } = await downloadWithCurl(`${base}${FILE}?miss=${misses}`, { ...stage, clients })
   await stage.archiveFetches()
   return seconds
 }
 
-async function fetchDirectly(stage: Stage, port: number): Promise<number> {
-  const resolve = `${HOST}:${port}:127.0.0.1`
-  const { seconds } = await download(`https://${HOST}:${port}/${FILE}`, { ...stage, resolve })
+async function fetchDirectly(stage: BenchEnvironment, port: number): Promise<number> {
+  const resolve = `${BENCH_REGISTRY_HOST}:${port}:127.0.0.1`
+  const { seconds } = await downloadWithCurl(`https://${BENCH_REGISTRY_HOST}:${port}/${FILE}`, { ...stage, resolve })
   await stage.archiveFetches()
   return seconds
 }

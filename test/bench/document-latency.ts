@@ -1,18 +1,22 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Service } from './service.ts'
-import type { Stage } from './stage.ts'
+import { MonitoredProcess } from './service.ts'
+import type { BenchEnvironment } from './stage.ts'
 
-export const PACE = 500
+export const PROBE_REQUESTS_PER_SECOND = 500
 const PROBE = fileURLToPath(new URL('./paced-probe.ts', import.meta.url))
 
 /**
  * The p99 latency of `url` while `work` runs, in ms.
  * @throws Error if a request fails
  */
-export async function latencyDuring(stage: Stage, url: string, work: () => Promise<unknown>): Promise<number> {
-  await using probe = new Service({
-    command: [process.execPath, PROBE, url, stage.caFile, String(PACE)],
+export async function measureP99LatencyDuring(
+  stage: BenchEnvironment,
+  url: string,
+  work: () => Promise<unknown>,
+): Promise<number> {
+  await using probe = new MonitoredProcess({
+    command: [process.execPath, PROBE, url, stage.caFile, String(PROBE_REQUESTS_PER_SECOND)],
     logFile: join(stage.directory, 'probe.log'),
   })
   await probe.waitForLine(/^ready$/m)

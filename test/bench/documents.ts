@@ -1,13 +1,21 @@
 import { createHash, randomBytes } from 'node:crypto'
 import type { BenchMirror } from './bench-mirror.ts'
-import { loadDocument } from './load.ts'
-import { Rounds } from './rounds.ts'
-import { atLeast, atMost, quantity, type Row, type Section, times, told } from './row.ts'
-import { SERVER_CPU, type Service } from './service.ts'
-import type { Peer, Stage } from './stage.ts'
+import { runWrkLoadTest } from './load.ts'
+import { BenchmarkRounds } from './rounds.ts'
+import {
+  type BenchReportRow,
+  type BenchReportSection,
+  formatMeasurement,
+  formatRatio,
+  rowWithMaxRatio,
+  rowWithMinRatio,
+  rowWithoutTarget,
+} from './row.ts'
+import { type MonitoredProcess, SERVER_CPU } from './service.ts'
+import type { BenchEnvironment, NginxBaseline } from './stage.ts'
 
 const SECONDS = 2
-export const PLATFORMS = [
+export const METADATA_BENCH_PLATFORMS = [
   ...['darwin_amd64', 'darwin_arm64', 'freebsd_386', 'freebsd_amd64', 'freebsd_arm', 'freebsd_arm64', 'linux_386'],
   ...['linux_amd64', 'linux_arm', 'linux_arm64', 'openbsd_amd64', 'windows_386', 'windows_amd64'],
 ]
@@ -15,7 +23,7 @@ const OLD_VERSIONS = Array.from({ length: 399 }, (_, each) => `0.${Math.floor(ea
 const VERSION = 'bench/documents/1.0.0.json'
 const INDEX = 'bench/documents/index.json'
 
-const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${PLATFORMS.length} platforms and 400
+const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${METADATA_BENCH_PLATFORMS.length} platforms and 400
 versions. nginx serves the same bytes as the mirror, either from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
 In the "logged" rows, both servers write a line to a file for each request.`
 
@@ -25,12 +33,12 @@ requests without a token carry a cookie, so that they take the same path.`
 /** The URL to request, and the process that serves it. */
 interface Candidate {
   readonly url: string
-  readonly service: Service
+  readonly service: MonitoredProcess
   readonly headers?: Record<string, string>
 }
 
 /** Metadata requests per second, compared with nginx. */
-export async function measureDocuments(stage: Stage): Promise<Section> {
+export async function measureMetadataThroughput(stage: BenchEnvironment): Promise<BenchReportSection> {
   await publishDocuments(stage)
   await using peer = await stage.startPeer(SERVER_CPU)
   const rows = [
@@ -42,7 +50,7 @@ export async function measureDocuments(stage: Stage): Promise<Section> {
 }
 
 /** What a token adds to the cost of a metadata request. */
-export async function measureToken(stage: Stage): Promise<Section> {
+export async function measureTokenAuthOverhead(stage: BenchEnvironment): Promise<BenchReportSection> {
   await publishDocuments(stage)
   const token = `tmr_${randomBytes(32).toString('base64url')}`
   const auth = { tokens: { bench: { sha256: createHash('sha256').update(token).digest('hex') } } }
@@ -57,19 +65,22 @@ export async function measureToken(stage: Stage): Promise<Section> {
     none: { url: open.at(VERSION), service: open.service, headers: { Cookie: 'a=b' } },
   })
   const rows = [
-    atMost('CPU time, compared with a mirror without `auth`', 1.2, cpu.ratio('token', 'none')),
-    told('with a token', quantity(rate.spread('token'), 'requests/s')),
+    rowWithMaxRatio('CPU time, compared with a mirror without `auth`', 1.2, cpu.ratio('token', 'none')),
+    rowWithoutTarget('with a token', formatMeasurement(rate.spread('token'), 'requests/s')),
   ]
   return { title: 'Metadata with a token', method: TOKEN_METHOD, rows }
 }
 
-async function publishDocuments(stage: Stage): Promise<void> {
-  await stage.publishOnce({ provider: 'bench/documents', version: '1.0.0', platforms: PLATFORMS }, OLD_VERSIONS)
+async function publishDocuments(stage: BenchEnvironment): Promise<void> {
+  await stage.publishOnce(
+    { provider: 'bench/documents', version: '1.0.0', platforms: METADATA_BENCH_PLATFORMS },
+    OLD_VERSIONS,
+  )
 }
 
-async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
+async function measurePlain(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU })
-  const rows: Row[] = []
+  const rows: BenchReportRow[] = []
   for (const [what, path] of Object.entries({ '`VERSION.json`': VERSION, '`index.json`': INDEX })) {
     const bytes = await copyDocument(stage, mirror, path)
     const { rate, cpu } = await compareThroughput(stage.rounds, {
@@ -79,29 +90,37 @@ async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
       cache: atPeer(peer, peer.ports.cached, mirror.at(path)),
     })
     rows.push(
-      atLeast(`${what} (${bytes} bytes), compared with nginx static`, 0.6, rate.ratio('mirror', 'static')),
-      atLeast(`${what}, compared with nginx \`proxy_cache\``, 1, rate.ratio('mirror', 'cache')),
-      told(`${what}, mirror`, quantity(rate.spread('mirror'), 'requests/s')),
-      told(`${what}, mirror, with gzip`, quantity(rate.spread('compressed'), 'requests/s')),
-      told(`${what}, CPU time per request`, quantity(cpu.spread('mirror'), 'µs')),
-      told(`${what}, CPU time compared with nginx static`, times(cpu.ratio('mirror', 'static'))),
-      told(`${what}, CPU time compared with nginx \`proxy_cache\``, times(cpu.ratio('mirror', 'cache'))),
+      rowWithMinRatio(`${what} (${bytes} bytes), compared with nginx static`, 0.6, rate.ratio('mirror', 'static')),
+      rowWithMinRatio(`${what}, compared with nginx \`proxy_cache\``, 1, rate.ratio('mirror', 'cache')),
+      rowWithoutTarget(`${what}, mirror`, formatMeasurement(rate.spread('mirror'), 'requests/s')),
+      rowWithoutTarget(`${what}, mirror, with gzip`, formatMeasurement(rate.spread('compressed'), 'requests/s')),
+      rowWithoutTarget(`${what}, CPU time per request`, formatMeasurement(cpu.spread('mirror'), 'µs')),
+      rowWithoutTarget(`${what}, CPU time compared with nginx static`, formatRatio(cpu.ratio('mirror', 'static'))),
+      rowWithoutTarget(
+        `${what}, CPU time compared with nginx \`proxy_cache\``,
+        formatRatio(cpu.ratio('mirror', 'cache')),
+      ),
     )
   }
   return rows
 }
 
-async function measureTls(stage: Stage, peer: Peer): Promise<Row[]> {
+async function measureTls(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
   const url = mirror.at(VERSION)
   const { rate } = await compareThroughput(stage.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesTls, url),
   })
-  return [told('`VERSION.json` over TLS, compared with nginx static', times(rate.ratio('mirror', 'static')))]
+  return [
+    rowWithoutTarget(
+      '`VERSION.json` over TLS, compared with nginx static',
+      formatRatio(rate.ratio('mirror', 'static')),
+    ),
+  ]
 }
 
-async function measureLogged(stage: Stage, peer: Peer): Promise<Row[]> {
+async function measureLogged(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU, accessLog: true })
   const url = mirror.at(VERSION)
   const { rate, cpu } = await compareThroughput(stage.rounds, {
@@ -109,12 +128,15 @@ async function measureLogged(stage: Stage, peer: Peer): Promise<Row[]> {
     static: atPeer(peer, peer.ports.filesLogged, url),
   })
   return [
-    atLeast('`VERSION.json` logged, compared with nginx static, logged', 0.7, rate.ratio('mirror', 'static')),
-    told('`VERSION.json` logged, CPU time compared with nginx static', times(cpu.ratio('mirror', 'static'))),
+    rowWithMinRatio('`VERSION.json` logged, compared with nginx static, logged', 0.7, rate.ratio('mirror', 'static')),
+    rowWithoutTarget(
+      '`VERSION.json` logged, CPU time compared with nginx static',
+      formatRatio(cpu.ratio('mirror', 'static')),
+    ),
   ]
 }
 
-function atPeer({ service }: Peer, port: number, mirrorUrl: string): Candidate {
+function atPeer({ service }: NginxBaseline, port: number, mirrorUrl: string): Candidate {
   const url = new URL(mirrorUrl)
   url.port = String(port)
   return { url: url.href, service }
@@ -124,12 +146,12 @@ function atPeer({ service }: Peer, port: number, mirrorUrl: string): Candidate {
 async function compareThroughput<Name extends string>(
   count: number,
   candidates: Readonly<Record<Name, Candidate>>,
-): Promise<{ rate: Rounds<Name>; cpu: Rounds<Name> }> {
-  const cpu = new Rounds<Name>()
+): Promise<{ rate: BenchmarkRounds<Name>; cpu: BenchmarkRounds<Name> }> {
+  const cpu = new BenchmarkRounds<Name>()
   const load = async (name: Name, seconds: number): Promise<{ rate: number; cpuUs: number }> => {
     const { url, service, headers } = candidates[name]
     const before = service.cpuSeconds()
-    const { requests, requestsPerSecond } = await loadDocument(url, { seconds, ...(headers ? { headers } : {}) })
+    const { requests, requestsPerSecond } = await runWrkLoadTest(url, { seconds, ...(headers ? { headers } : {}) })
     return { rate: requestsPerSecond, cpuUs: (1e6 * (service.cpuSeconds() - before)) / requests }
   }
   const names = Object.keys(candidates) as Name[]
@@ -143,12 +165,12 @@ async function compareThroughput<Name extends string>(
       return rate
     },
   ])
-  const rate = await Rounds.run(count, Object.fromEntries(entries) as Record<Name, () => Promise<number>>)
+  const rate = await BenchmarkRounds.run(count, Object.fromEntries(entries) as Record<Name, () => Promise<number>>)
   return { rate, cpu }
 }
 
 /** Copies the mirror's response to the peer, and returns its size in bytes. */
-async function copyDocument(stage: Stage, mirror: BenchMirror, path: string): Promise<number> {
+async function copyDocument(stage: BenchEnvironment, mirror: BenchMirror, path: string): Promise<number> {
   const url = mirror.at(path)
   const response = await fetch(url)
   if (response.status !== 200) throw new Error(`${url}: ${response.status} ${await response.text()}`)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
-import { fillDataFolder } from './fill-data-folder.ts'
+import { fillDataDirectory } from './fill-data-folder.ts'
 
 test('the mirror serves packages from a generated data directory, and counts their bytes', async () => {
   await using origin = await startOrigin()
@@ -9,7 +9,7 @@ test('the mirror serves packages from a generated data directory, and counts the
     origin,
     config: { mode: 'sealed', origins: { 'registry.terraform.io': {} } },
   })
-  const { provider, version, platform } = await fillDataFolder(mirror.dataDir, 123)
+  const { provider, version, platform } = await fillDataDirectory(mirror.dataDir, 123)
   expect({ provider, version, platform }).toEqual({
     provider: 'registry.terraform.io/bench/p2',
     version: '1.4.0',

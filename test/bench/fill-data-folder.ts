@@ -1,17 +1,23 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { sha256 } from '../../src/server/store/digest.ts'
-import { recordFile } from '../../src/server/store/disk/record-path.ts'
-import { zipArchive } from '../fixtures/origin/provider-archive.ts'
-import { readAll } from '../fixtures/origin/reply.ts'
+import { sha256Hex } from '../../src/server/store/digest.ts'
+import { recordFilePath } from '../../src/server/store/disk/record-path.ts'
+import { createZipArchive } from '../fixtures/origin/provider-archive.ts'
+import { readReplyBody } from '../fixtures/origin/reply.ts'
 
 const HOST = 'registry.terraform.io'
-export const PLATFORMS = ['darwin_arm64', 'linux_amd64', 'linux_arm64', 'windows_amd64', 'windows_arm64']
+export const GENERATED_PACKAGE_PLATFORMS = [
+  'darwin_arm64',
+  'linux_amd64',
+  'linux_arm64',
+  'windows_amd64',
+  'windows_arm64',
+]
 const CONCURRENCY = 64
 const DATE = '2026-01-01T00:00:00.000Z'
-const ZIP = await readAll((await zipArchive({ 'terraform-provider-bench': Buffer.from('program') })).body)
+const ZIP = await readReplyBody((await createZipArchive({ 'terraform-provider-bench': Buffer.from('program') })).body)
 
-export interface FilledPackage {
+export interface GeneratedPackage {
   /** `registry.terraform.io/bench/p7`. */
   readonly provider: string
   readonly version: string
@@ -22,20 +28,20 @@ export interface FilledPackage {
  * Writes a data directory with this many packages, as the mirror would, except that each archive has only a few unique
  * bytes. Nothing is synced, so 100,000 packages take half a minute. Resolves to the last package.
  */
-export async function fillDataFolder(
+export async function fillDataDirectory(
   dataDir: string,
   packages: number,
   versionsPerProvider = 10,
-): Promise<FilledPackage> {
-  const perProvider = versionsPerProvider * PLATFORMS.length
+): Promise<GeneratedPackage> {
+  const perProvider = versionsPerProvider * GENERATED_PACKAGE_PLATFORMS.length
   await mkdir(dataDir, { recursive: true })
   await writeFile(join(dataDir, 'format'), '1\n')
-  let last: FilledPackage | undefined
+  let last: GeneratedPackage | undefined
   const versions = function* () {
-    for (let first = 0; first < packages; first += PLATFORMS.length) {
+    for (let first = 0; first < packages; first += GENERATED_PACKAGE_PLATFORMS.length) {
       const address = `${HOST}/bench/p${Math.floor(first / perProvider)}`
-      const version = `1.${Math.floor((first % perProvider) / PLATFORMS.length)}.0`
-      const platforms = PLATFORMS.slice(0, packages - first)
+      const version = `1.${Math.floor((first % perProvider) / GENERATED_PACKAGE_PLATFORMS.length)}.0`
+      const platforms = GENERATED_PACKAGE_PLATFORMS.slice(0, packages - first)
       last = { provider: address, version, platform: platforms.at(-1) ?? '' }
       yield { address, version, platforms }
     }
@@ -61,10 +67,10 @@ async function fillVersion(dataDir: string, { address, version, platforms }: Fil
     const comment = Buffer.from(`${address} ${version} ${platform}\n`)
     const bytes = Buffer.concat([ZIP.subarray(0, -2), Buffer.of(comment.length, 0), comment])
     const filename = `terraform-provider-bench_${version}_${platform}.zip`
-    return { platform, filename, bytes, digest: sha256(bytes), archiveUrl: `https://releases.example/${filename}` }
+    return { platform, filename, bytes, digest: sha256Hex(bytes), archiveUrl: `https://releases.example/${filename}` }
   })
   const sumsText = Buffer.from(archives.map(({ digest, filename }) => `${digest}  ${filename}\n`).join(''))
-  const sums = sha256(sumsText)
+  const sums = sha256Hex(sumsText)
   const key = ['providers', ...address.split('/'), 'versions', version]
   const authenticate = (digest: string) => ({ rule: 'unsigned-checksums', digest, sums })
   await writeBlob(dataDir, sums, sumsText)
@@ -100,7 +106,7 @@ async function writeBlob(dataDir: string, digest: string, bytes: Uint8Array): Pr
 }
 
 async function writeRecord(dataDir: string, key: readonly string[], record: unknown): Promise<void> {
-  await writeInto(join(dataDir, 'records', recordFile(key)), `${JSON.stringify(record, null, 2)}\n`)
+  await writeInto(join(dataDir, 'records', recordFilePath(key)), `${JSON.stringify(record, null, 2)}\n`)
 }
 
 async function writeInto(path: string, content: string | Uint8Array): Promise<void> {
@@ -113,6 +119,6 @@ async function writeInto(path: string, content: string | Uint8Array): Promise<vo
 /** `node test/bench/fill-data-directory.ts DIRECTORY PACKAGES` */
 if (import.meta.main) {
   const [dataDir = '', packages] = process.argv.slice(2)
-  const { provider, version, platform } = await fillDataFolder(dataDir, Number(packages))
+  const { provider, version, platform } = await fillDataDirectory(dataDir, Number(packages))
   process.stdout.write(`${packages} packages in ${dataDir}; the last is ${provider} ${version} ${platform}\n`)
 }

@@ -3,13 +3,13 @@ import { randomBytes } from 'node:crypto'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { GitRepository } from '../fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../fixtures/git-source-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
-import { latencyDuring, PACE } from './document-latency.ts'
-import { download, loadDocument } from './load.ts'
-import { spreadOf } from './rounds.ts'
-import { below, quantity, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
+import { measureP99LatencyDuring, PROBE_REQUESTS_PER_SECOND } from './document-latency.ts'
+import { downloadWithCurl, runWrkLoadTest } from './load.ts'
+import { computeMedianAndRange } from './rounds.ts'
+import { type BenchReportSection, formatMeasurement, rowWithoutTarget, rowWithUpperLimit } from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
 
 const GIT_HOST = 'git.example.test'
 const CLIENTS = 50
@@ -20,7 +20,7 @@ const NICE = ['nice', '-n', '19']
 const LOAD = { seconds: 3, connections: 8 }
 
 const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the same time, over TLS. Until the last clone ends, a probe requests
-\`VERSION.json\` ${PACE} times per second, without waiting for responses. The origin shares the cores, at normal priority.
+\`VERSION.json\` ${PROBE_REQUESTS_PER_SECOND} times per second, without waiting for responses. The origin shares the cores, at normal priority.
 
 - The git clients run with \`chrt --idle\`, so that the latency is the server's. With only \`nice\`, they take CPU time from the mirror and the
   probe, even when they clone from the origin.
@@ -29,7 +29,7 @@ const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the s
 /** How a round of clones differs from the one that has a target. */
 interface Clones {
   readonly priority?: readonly string[]
-  readonly of?: GitRepository
+  readonly of?: TestGitRepository
   /** From the origin instead of the mirror. */
   readonly isDirect?: boolean
   /** Each client requests a repository with a different name. */
@@ -39,11 +39,11 @@ interface Clones {
 type Round = Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'large' | 'distinct' | 'saturated' | 'alone', number>
 
 /** Metadata latency while a git repository is fetched and cloned. */
-export async function measureGit(stage: Stage): Promise<Section> {
+export async function measureLatencyDuringGitClones(stage: BenchEnvironment): Promise<BenchReportSection> {
   await using origin = await startOrigin({ hosts: [GIT_HOST] })
-  await using repository = await GitRepository.create()
+  await using repository = await TestGitRepository.create()
   await repository.commit({ 'main.tf': randomBytes(1_000_000).toString('base64') }, { tag: 'v1.0.0' })
-  await using large = await GitRepository.create()
+  await using large = await TestGitRepository.create()
   await large.commit({ 'main.tf': randomBytes(LARGE_MB * 1_000_000).toString('base64') }, { tag: 'v1.0.0' })
   const caFile = join(stage.directory, 'git-ca.pem')
   await writeFile(caFile, origin.caPem)
@@ -54,7 +54,7 @@ export async function measureGit(stage: Stage): Promise<Section> {
   }
   await using mirror = await stage.startMirror({ tls: true, config })
   const metadataUrl = mirror.at('bench/git/1.0.0.json')
-  await download(metadataUrl, stage)
+  await downloadWithCurl(metadataUrl, stage)
   const clones = join(stage.directory, 'clones')
   let count = 0
   const clone = ({ priority = IDLE, of = repository, isDirect = false, isDistinct = false }: Clones): Promise<void> => {
@@ -64,7 +64,8 @@ export async function measureGit(stage: Stage): Promise<Section> {
     const [base, trusted] = isDirect ? [origin.url(), caFile] : [`${mirror.url}git/${GIT_HOST}/`, stage.caFile]
     return cloneConcurrently(`${base}git/${name}.git`, { into: join(clones, `${count}`), trusted, priority })
   }
-  const latencyWhileCloning = (kind: Clones): Promise<number> => latencyDuring(stage, metadataUrl, () => clone(kind))
+  const latencyWhileCloning = (kind: Clones): Promise<number> =>
+    measureP99LatencyDuring(stage, metadataUrl, () => clone(kind))
   const rounds: Round[] = []
   for (let round = 0; round < stage.rounds; round++) {
     origin.reset()
@@ -76,23 +77,29 @@ export async function measureGit(stage: Stage): Promise<Section> {
       large: await latencyWhileCloning({ of: large }),
       distinct: await latencyWhileCloning({ isDistinct: true }),
       saturated: await saturatedLatency(metadataUrl, () => clone({})),
-      alone: (await loadDocument(metadataUrl, LOAD)).p99Ms,
+      alone: (await runWrkLoadTest(metadataUrl, LOAD)).p99Ms,
     })
     await rm(clones, { recursive: true })
   }
-  const spread = (key: keyof Round) => spreadOf(rounds.map((round) => round[key]))
+  const spread = (key: keyof Round) => computeMedianAndRange(rounds.map((round) => round[key]))
   return {
     title: 'Metadata during git clones',
     method: METHOD,
     rows: [
-      below(`\`VERSION.json\`, p99, during ${CLIENTS} clones`, 10, 'ms', spread('idle')),
-      told('the same, if the cloning clients run at low priority', quantity(spread('nice'), 'ms')),
-      told('the same, if low-priority clients clone from the origin instead', quantity(spread('elsewhere'), 'ms')),
-      told(`during ${CLIENTS} clones of ${LARGE_MB} MB`, quantity(spread('large'), 'ms')),
-      told(`during clones of ${CLIENTS} different repositories`, quantity(spread('distinct'), 'ms')),
-      told(`saturated, during ${CLIENTS} clones`, quantity(spread('saturated'), 'ms')),
-      told('saturated, without clones', quantity(spread('alone'), 'ms')),
-      told('fetches from the origin per repository', String(spread('fetches').max)),
+      rowWithUpperLimit(`\`VERSION.json\`, p99, during ${CLIENTS} clones`, 10, 'ms', spread('idle')),
+      rowWithoutTarget('the same, if the cloning clients run at low priority', formatMeasurement(spread('nice'), 'ms')),
+      rowWithoutTarget(
+        'the same, if low-priority clients clone from the origin instead',
+        formatMeasurement(spread('elsewhere'), 'ms'),
+      ),
+      rowWithoutTarget(`during ${CLIENTS} clones of ${LARGE_MB} MB`, formatMeasurement(spread('large'), 'ms')),
+      rowWithoutTarget(
+        `during clones of ${CLIENTS} different repositories`,
+        formatMeasurement(spread('distinct'), 'ms'),
+      ),
+      rowWithoutTarget(`saturated, during ${CLIENTS} clones`, formatMeasurement(spread('saturated'), 'ms')),
+      rowWithoutTarget('saturated, without clones', formatMeasurement(spread('alone'), 'ms')),
+      rowWithoutTarget('fetches from the origin per repository', String(spread('fetches').max)),
     ],
   }
 }
@@ -101,7 +108,7 @@ async function saturatedLatency(metadataUrl: string, work: () => Promise<void>):
   let isWorking = true
   let worstMs = 0
   const measure = async (): Promise<void> => {
-    while (isWorking) worstMs = Math.max(worstMs, (await loadDocument(metadataUrl, LOAD)).p99Ms)
+    while (isWorking) worstMs = Math.max(worstMs, (await runWrkLoadTest(metadataUrl, LOAD)).p99Ms)
   }
   const working = work().finally(() => {
     isWorking = false

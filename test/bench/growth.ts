@@ -1,58 +1,74 @@
 import { join } from 'node:path'
-import { finish, Laptop } from '../client/laptop.ts'
+import { TestLaptop, waitForProcessResult } from '../client/laptop.ts'
 import { freePorts } from '../fixtures/free-port.ts'
-import { type BenchMirror, countPackages, LOOP_DELAY_ENV, loopDelay, until } from './bench-mirror.ts'
-import { fillDataFolder, PLATFORMS } from './fill-data-folder.ts'
-import { TERRAMIRROR } from './init.ts'
-import { rounded, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
+import {
+  type BenchMirror,
+  countCachedPackages,
+  LOOP_DELAY_ENV,
+  pollUntil,
+  readLongestEventLoopBlock,
+} from './bench-mirror.ts'
+import { fillDataDirectory, GENERATED_PACKAGE_PLATFORMS } from './fill-data-folder.ts'
+import { TERRAMIRROR_COMMAND } from './init.ts'
+import { type BenchReportSection, formatTwoSignificantDigits, rowWithoutTarget } from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
 
 const MAX_PAUSE_MS = 250
 const TOKEN = 'the-admin-token-of-the-benchmark-0123456789'
 const SEALED = { mode: 'sealed', origins: { 'registry.terraform.io': {} }, verification: { signatures: 'whenListed' } }
 
-const METHOD = `Each job runs once with 1,000 and once with 10,000 tiny, unsigned archives. All belong to one provider with ${PLATFORMS.length} platforms, so its version list grows too.
+const METHOD = `Each job runs once with 1,000 and once with 10,000 tiny, unsigned archives. All belong to one provider with ${GENERATED_PACKAGE_PLATFORMS.length} platforms, so its version list grows too.
 \`warm\` names every version, and finds all of them cached. The times include the start of the command. A pause is the CPU time of the mirror's main
 thread between two timer ticks. No client gets a response during a pause.`
 
 /** How the jobs slow down as the cache grows. */
-export async function measureGrowth(stage: Stage): Promise<Section> {
+export async function measureJobsAsCacheGrows(stage: BenchEnvironment): Promise<BenchReportSection> {
   const [few, many] = [await runJobs(stage, 1_000), await runJobs(stage, 10_000)]
   const rows = few.flatMap((from, index) => {
     const { job, seconds, pauseMs } = many[index] ?? from
-    const pause = told(`${job}, longest pause`, `${rounded(from.pauseMs)} → ${rounded(pauseMs)} ms`)
+    const pause = rowWithoutTarget(
+      `${job}, longest pause`,
+      `${formatTwoSignificantDigits(from.pauseMs)} → ${formatTwoSignificantDigits(pauseMs)} ms`,
+    )
     return [
-      told(`${job}, time`, `${rounded(from.seconds)} → ${rounded(seconds)} s (${rounded(seconds / from.seconds)} x)`),
+      rowWithoutTarget(
+        `${job}, time`,
+        `${formatTwoSignificantDigits(from.seconds)} → ${formatTwoSignificantDigits(seconds)} s (${formatTwoSignificantDigits(seconds / from.seconds)} x)`,
+      ),
       { ...pause, target: `< ${MAX_PAUSE_MS} ms`, met: Math.max(from.pauseMs, pauseMs) < MAX_PAUSE_MS },
     ]
   })
   return { title: 'From 1,000 to 10,000 archives', method: METHOD, rows }
 }
 
-async function runJobs(stage: Stage, archives: number) {
-  await using laptop = await Laptop.create()
+async function runJobs(stage: BenchEnvironment, archives: number) {
+  await using laptop = await TestLaptop.create()
   const dataDir = join(laptop.root, 'data')
-  const length = archives / PLATFORMS.length
-  const { provider } = await fillDataFolder(dataDir, archives, length)
+  const length = archives / GENERATED_PACKAGE_PLATFORMS.length
+  const { provider } = await fillDataDirectory(dataDir, archives, length)
   await laptop.write({ versions: Array.from({ length }, (_, minor) => `${provider}@1.${minor}.0\n`).join('') })
   const [port] = await freePorts(1)
   const start = (config: Record<string, unknown>) =>
     stage.startMirror({ tls: false, dataDir, env: LOOP_DELAY_ENV, config })
   const costs: { job: string; seconds: number; pauseMs: number }[] = []
   async function measure(job: string, mirror: BenchMirror, work: () => Promise<void>): Promise<void> {
-    await loopDelay(mirror)
+    await readLongestEventLoopBlock(mirror)
     const startedAt = performance.now()
     await work()
-    costs.push({ job, seconds: (performance.now() - startedAt) / 1_000, pauseMs: await loopDelay(mirror) })
+    costs.push({
+      job,
+      seconds: (performance.now() - startedAt) / 1_000,
+      pauseMs: await readLongestEventLoopBlock(mirror),
+    })
   }
   async function command(line: string): Promise<void> {
     const args = [...line.split(' '), '--server', `http://127.0.0.1:${port}`, '--token', TOKEN]
-    const { code, stdout, stderr } = await finish(laptop.start([...TERRAMIRROR, ...args]))
+    const { code, stdout, stderr } = await waitForProcessResult(laptop.start([...TERRAMIRROR_COMMAND, ...args]))
     if (code !== 0) throw new Error(`${line}: ${stdout.slice(-1_000)}${stderr.slice(-1_000)}`)
   }
   {
     await using mirror = await start({ ...SEALED, admin: { listen: { port }, token: TOKEN } })
-    await until(async () => (await countPackages(mirror)) === archives, 200)
+    await pollUntil(async () => (await countCachedPackages(mirror)) === archives, 200)
     // The first request loads the code of the admin API.
     await command('list')
     const warm = 'warm --from-file versions --platform all'
@@ -67,6 +83,8 @@ async function runJobs(stage: Stage, archives: number) {
       await measure(`\`${line.split(' ')[0]}\``, mirror, () => command(line))
   }
   await using full = await start({ archives: { maxSize: '1MB' } })
-  await measure('evicting 90%', full, () => until(async () => (await countPackages(full)) <= archives / 10, 200))
+  await measure('evicting 90%', full, () =>
+    pollUntil(async () => (await countCachedPackages(full)) <= archives / 10, 200),
+  )
   return costs
 }

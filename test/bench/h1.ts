@@ -1,13 +1,19 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { LOOP_DELAY_ENV, loopDelay } from './bench-mirror.ts'
-import { BIG, publishBig } from './big-provider.ts'
-import { download } from './load.ts'
-import { Rounds, spreadOf } from './rounds.ts'
-import { atMost, below, quantity, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
-import { pathOf } from './tools.ts'
+import { LOOP_DELAY_ENV, readLongestEventLoopBlock } from './bench-mirror.ts'
+import { BIG_PROVIDER, publishBigProvider } from './big-provider.ts'
+import { downloadWithCurl } from './load.ts'
+import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
+import {
+  type BenchReportSection,
+  formatMeasurement,
+  rowWithMaxRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
+import { resolveToolPath } from './tools.ts'
 
 const ROUNDS = 3
 const POLL_MS = 100
@@ -17,10 +23,10 @@ const METHOD = `Time from the last byte of a download until \`VERSION.json\` has
 The peer is \`unzip -p\` piped into \`openssl dgst -sha256\`. The mirror's process measures how long its event loop is blocked during that time.`
 
 /** How long the mirror takes to compute the `h1:` hash of a large provider. */
-export async function measureH1(stage: Stage): Promise<Section> {
-  const zip = await publishBig(stage)
+export async function measureH1HashTime(stage: BenchEnvironment): Promise<BenchReportSection> {
+  const zip = await publishBigProvider(stage)
   const blocks: number[] = []
-  const seconds = await Rounds.run(Math.min(stage.rounds, ROUNDS), {
+  const seconds = await BenchmarkRounds.run(Math.min(stage.rounds, ROUNDS), {
     mirror: async () => {
       const { h1Seconds, blockMs } = await computeByMirror(stage)
       blocks.push(blockMs)
@@ -32,25 +38,25 @@ export async function measureH1(stage: Stage): Promise<Section> {
     title: 'h1: of a large provider',
     method: METHOD,
     rows: [
-      atMost('compared with `unzip -p | openssl dgst -sha256`', 0.45, seconds.ratio('mirror', 'tools')),
-      told('mirror', quantity(seconds.spread('mirror'), 's')),
-      told('`unzip -p | openssl dgst -sha256`', quantity(seconds.spread('tools'), 's')),
-      below('longest block of the event loop', 20, 'ms', spreadOf(blocks)),
+      rowWithMaxRatio('compared with `unzip -p | openssl dgst -sha256`', 0.45, seconds.ratio('mirror', 'tools')),
+      rowWithoutTarget('mirror', formatMeasurement(seconds.spread('mirror'), 's')),
+      rowWithoutTarget('`unzip -p | openssl dgst -sha256`', formatMeasurement(seconds.spread('tools'), 's')),
+      rowWithUpperLimit('longest block of the event loop', 20, 'ms', computeMedianAndRange(blocks)),
     ],
   }
 }
 
-async function computeByMirror(stage: Stage): Promise<{ h1Seconds: number; blockMs: number }> {
+async function computeByMirror(stage: BenchEnvironment): Promise<{ h1Seconds: number; blockMs: number }> {
   await using mirror = await stage.startMirror({ tls: false, env: LOOP_DELAY_ENV })
-  const document = mirror.at(`${BIG.provider}/${BIG.version}.json`)
-  await download(document, stage)
-  await loopDelay(mirror)
-  await download(mirror.at(`${BIG.provider}/${BIG.version}/linux_amd64/archive.zip`), stage)
+  const document = mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}.json`)
+  await downloadWithCurl(document, stage)
+  await readLongestEventLoopBlock(mirror)
+  await downloadWithCurl(mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}/linux_amd64/archive.zip`), stage)
   const startedAt = performance.now()
   for (;;) {
     const text = await (await fetch(document)).text()
     const passed = performance.now() - startedAt
-    if (text.includes('"h1:')) return { h1Seconds: passed / 1_000, blockMs: await loopDelay(mirror) }
+    if (text.includes('"h1:')) return { h1Seconds: passed / 1_000, blockMs: await readLongestEventLoopBlock(mirror) }
     if (passed > LIMIT_MS) throw new Error(`no h1 after ${LIMIT_MS / 1_000} s: ${text}`)
     await sleep(POLL_MS)
   }
@@ -58,8 +64,10 @@ async function computeByMirror(stage: Stage): Promise<{ h1Seconds: number; block
 
 async function computeByTools(zip: string): Promise<number> {
   const startedAt = performance.now()
-  const unzip = spawn(pathOf('unzip'), ['-p', zip, BIG.program], { stdio: ['ignore', 'pipe', 'inherit'] })
-  const openssl = spawn(pathOf('openssl'), ['dgst', '-sha256'], { stdio: [unzip.stdout, 'ignore', 'inherit'] })
+  const unzip = spawn(resolveToolPath('unzip'), ['-p', zip, BIG_PROVIDER.program], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  const openssl = spawn(resolveToolPath('openssl'), ['dgst', '-sha256'], { stdio: [unzip.stdout, 'ignore', 'inherit'] })
   const [[unzipped], [hashed]] = await Promise.all([once(unzip, 'exit'), once(openssl, 'exit')])
   if (unzipped !== 0 || hashed !== 0) throw new Error(`unzip ended with ${unzipped}, openssl with ${hashed}`)
   return (performance.now() - startedAt) / 1_000

@@ -3,19 +3,28 @@ import { mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
-import { finish, Laptop, LOCK_FILE } from '../client/laptop.ts'
-import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { waitForH1 } from './bench-mirror.ts'
-import { BIG, publishBig } from './big-provider.ts'
-import { HOST } from './origin-files.ts'
-import { Rounds, spreadOf } from './rounds.ts'
-import { atLeast, below, quantity, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
-import { pathOf } from './tools.ts'
+import { LOCK_FILE, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
+import { formatHostBlock, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { waitForH1Hash } from './bench-mirror.ts'
+import { BIG_PROVIDER, publishBigProvider } from './big-provider.ts'
+import { BENCH_REGISTRY_HOST } from './origin-files.ts'
+import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
+import {
+  type BenchReportSection,
+  formatMeasurement,
+  rowWithMinRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
+import { resolveToolPath } from './tools.ts'
 
-export const TERRAMIRROR = [process.execPath, fileURLToPath(new URL('../../dist/terramirror.js', import.meta.url))]
+export const TERRAMIRROR_COMMAND = [
+  process.execPath,
+  fileURLToPath(new URL('../../dist/terramirror.js', import.meta.url)),
+]
 const INIT = ['terraform', 'init']
-const EXEC = [...TERRAMIRROR, 'exec', '--', ...INIT]
+const EXEC = [...TERRAMIRROR_COMMAND, 'exec', '--', ...INIT]
 
 const METHOD = `The real \`terraform init\` runs in a new directory, with a complete lock file unless a row says otherwise. The provider has 700 MB in a zip of about 150 MB, like
 hashicorp/aws.
@@ -27,24 +36,26 @@ hashicorp/aws.
 - "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can do less. Smaller times in other rows are noise.`
 
 /** How long `terraform init` takes with each kind of cache. */
-export async function measureInit(stage: Stage): Promise<Section> {
-  await publishBig(stage)
+export async function measureTerraformInit(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBigProvider(stage)
   await using mirror = await stage.startMirror({ tls: true })
-  await using laptop = await Laptop.create()
+  await using laptop = await TestLaptop.create()
   const { home, cache } = laptop
   const { caFile, origin } = stage
   await laptop.write({
-    'origin.tfrc': hostConfig(HOST, { 'providers.v1': `https://localhost:${origin.slow}/v1/providers/` }),
+    'origin.tfrc': formatHostBlock(BENCH_REGISTRY_HOST, {
+      'providers.v1': `https://localhost:${origin.slow}/v1/providers/`,
+    }),
     'mirror.tfrc': networkMirrorConfig(`${mirror.url}providers/`),
     '.config/terramirror/config.yaml': stringify({
-      origins: { [HOST]: { address: `127.0.0.1:${origin.slow}`, caFile } },
+      origins: { [BENCH_REGISTRY_HOST]: { address: `127.0.0.1:${origin.slow}`, caFile } },
     }),
   })
   await mkdir(join(home, 'plugins'))
   const using = (name: string) => ({ TF_CLI_CONFIG_FILE: join(home, `${name}.tfrc`), SSL_CERT_FILE: caFile })
   const team = { TERRAMIRROR_URL: mirror.url, TERRAMIRROR_CA_FILE: caFile }
   const files: Record<string, string> = {
-    'main.tf': `terraform {\n  required_providers {\n    big = { source = "${HOST}/${BIG.provider}" }\n  }\n}\n`,
+    'main.tf': `terraform {\n  required_providers {\n    big = { source = "${BENCH_REGISTRY_HOST}/${BIG_PROVIDER.provider}" }\n  }\n}\n`,
     'terragrunt.hcl': '',
   }
   const peaks: number[] = []
@@ -56,7 +67,7 @@ export async function measureInit(stage: Stage): Promise<Section> {
     const child = laptop.start(command, { cwd, env })
     let peak = 0
     const sampling = setInterval(() => (peak = Math.max(peak, readPeakMB(child.pid))), 100)
-    const { code, stdout, stderr } = await finish(child).finally(() => clearInterval(sampling))
+    const { code, stdout, stderr } = await waitForProcessResult(child).finally(() => clearInterval(sampling))
     const seconds = (performance.now() - startedAt) / 1_000
     if (code !== 0 || (command === EXEC && !stderr.includes('1 provider prepared'))) throw new Error(stdout + stderr)
     if (command === EXEC) peaks.push(peak)
@@ -77,9 +88,9 @@ export async function measureInit(stage: Stage): Promise<Section> {
     const flags = [
       '--provider-cache',
       `--provider-cache-dir=${join(home, directory)}`,
-      `--provider-cache-registry-names=${HOST}`,
+      `--provider-cache-registry-names=${BENCH_REGISTRY_HOST}`,
     ]
-    return time([pathOf('terragrunt'), 'run', '--tf-path=terraform', ...flags, '--', 'init'], using('origin'))
+    return time([resolveToolPath('terragrunt'), 'run', '--tf-path=terraform', ...flags, '--', 'init'], using('origin'))
   }
   async function timeUnlocked(command: readonly string[], env: Record<string, string>): Promise<number> {
     const cwd = await laptop.project({ 'main.tf': files['main.tf'] ?? '' })
@@ -92,12 +103,12 @@ export async function measureInit(stage: Stage): Promise<Section> {
     pluginCache: () => time(INIT, { ...using('mirror'), TF_PLUGIN_CACHE_DIR: join(home, 'plugins') }),
     terragruntWarm: () => terragrunt('warm'),
     unpacked: () => time(EXEC, unpacked),
-    nothing: () => time([...TERRAMIRROR, 'exec', '--', 'true'], team),
+    nothing: () => time([...TERRAMIRROR_COMMAND, 'exec', '--', 'true'], team),
   }
   // The first run also writes the lock file.
   for (const run of Object.values(warm)) await run()
-  await waitForH1(mirror.at(`${BIG.provider}/${BIG.version}.json`), caFile)
-  const seconds = await Rounds.run(stage.rounds, {
+  await waitForH1Hash(mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}.json`), caFile)
+  const seconds = await BenchmarkRounds.run(stage.rounds, {
     ...warm,
     origin: () => time(INIT, using('origin')),
     mirror: () => time(INIT, using('mirror')),
@@ -108,7 +119,7 @@ export async function measureInit(stage: Stage): Promise<Section> {
     cold: () => timeCold(cache, () => time(EXEC, {})),
   })
   const took = (what: string, name: Parameters<typeof seconds.spread>[0]) =>
-    told(what, quantity(seconds.spread(name), 's'))
+    rowWithoutTarget(what, formatMeasurement(seconds.spread(name), 's'))
   const rows = [
     took('from the origin', 'origin'),
     took('through the network mirror', 'mirror'),
@@ -121,18 +132,22 @@ export async function measureInit(stage: Stage): Promise<Section> {
     took('already installed (the lower limit)', 'installed'),
     took('no lock file, through the network mirror', 'mirrorUnlocked'),
     took('no lock file, `exec`, already unpacked', 'unpackedUnlocked'),
-    atLeast('speedup if already unpacked, over the network mirror', 5, seconds.ratio('mirror', 'unpacked')),
-    atLeast('the same without a lock file', 5, seconds.ratio('mirrorUnlocked', 'unpackedUnlocked')),
-    atLeast(
+    rowWithMinRatio('speedup if already unpacked, over the network mirror', 5, seconds.ratio('mirror', 'unpacked')),
+    rowWithMinRatio('the same without a lock file', 5, seconds.ratio('mirrorUnlocked', 'unpackedUnlocked')),
+    rowWithMinRatio(
       "speedup if already unpacked, over Terragrunt's warm cache",
       1,
       seconds.ratio('terragruntWarm', 'unpacked'),
     ),
-    atLeast('speedup on an empty runner, over the network mirror', 2.5, seconds.ratio('mirror', 'emptyRunner')),
-    atLeast('speedup with nothing cached, over the origin', 2, seconds.ratio('origin', 'cold')),
-    atLeast("speedup with nothing cached, over Terragrunt's empty cache", 1.5, seconds.ratio('terragruntCold', 'cold')),
-    below('peak memory of `exec`', 200, 'MB', spreadOf([Math.max(...peaks)])),
-    below('time of `exec -- true`', 0.3, 's', seconds.spread('nothing')),
+    rowWithMinRatio('speedup on an empty runner, over the network mirror', 2.5, seconds.ratio('mirror', 'emptyRunner')),
+    rowWithMinRatio('speedup with nothing cached, over the origin', 2, seconds.ratio('origin', 'cold')),
+    rowWithMinRatio(
+      "speedup with nothing cached, over Terragrunt's empty cache",
+      1.5,
+      seconds.ratio('terragruntCold', 'cold'),
+    ),
+    rowWithUpperLimit('peak memory of `exec`', 200, 'MB', computeMedianAndRange([Math.max(...peaks)])),
+    rowWithUpperLimit('time of `exec -- true`', 0.3, 's', seconds.spread('nothing')),
   ]
   return { title: 'terraform init', method: METHOD, rows }
 }

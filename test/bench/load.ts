@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { CLIENT_CPU } from './service.ts'
-import { pathOf, type Tool } from './tools.ts'
+import { type BenchToolName, resolveToolPath } from './tools.ts'
 
-export interface DocumentLoad {
+export interface WrkResult {
   readonly requests: number
   readonly requestsPerSecond: number
   readonly p99Ms: number
@@ -14,16 +14,20 @@ export interface DocumentLoad {
  * Requests one URL over keep-alive connections (64 by default), from the client's core.
  * @throws Error for any status other than 2xx or 3xx
  */
-export async function loadDocument(
+export async function runWrkLoadTest(
   url: string,
   {
     seconds,
     connections = 64,
     headers = {},
   }: { seconds: number; connections?: number; headers?: Record<string, string> },
-): Promise<DocumentLoad> {
+): Promise<WrkResult> {
   const header = Object.entries(headers).flatMap(([name, value]) => ['-H', `${name}: ${value}`])
-  const output = await run('wrk', ['-t1', `-c${connections}`, `-d${seconds}s`, '--latency', ...header, url], CLIENT_CPU)
+  const output = await runBenchTool(
+    'wrk',
+    ['-t1', `-c${connections}`, `-d${seconds}s`, '--latency', ...header, url],
+    CLIENT_CPU,
+  )
   if (/Non-2xx|Socket errors/.test(output)) throw new Error(`${url}: ${output}`)
   const [, rate] = /^Requests\/sec:\s+([\d.]+)/m.exec(output) ?? []
   const [, requests] = /^\s+(\d+) requests in /m.exec(output) ?? []
@@ -32,13 +36,13 @@ export async function loadDocument(
   return { requests: Number(requests), requestsPerSecond: Number(rate), p99Ms: ms }
 }
 
-export interface Downloads {
+export interface CurlDownloadResult {
   /** Until the last byte of the last download. */
   readonly seconds: number
   readonly bytes: number
 }
 
-export interface DownloadOptions {
+export interface CurlDownloadOptions {
   /** Concurrent clients. Default: 1. */
   readonly clients?: number
   /** Sequential downloads of each client, over the same connection. Default: 1. */
@@ -50,10 +54,10 @@ export interface DownloadOptions {
 }
 
 /** Downloads a URL, throwing the bytes away. @throws Error if any of the downloads fails */
-export async function download(url: string, options: DownloadOptions): Promise<Downloads> {
+export async function downloadWithCurl(url: string, options: CurlDownloadOptions): Promise<CurlDownloadResult> {
   const { clients = 1, repetitions = 1 } = options
   const startedAt = performance.now()
-  const output = await run('curl', curlArguments(url, options), options.cpu)
+  const output = await runBenchTool('curl', curlArguments(url, options), options.cpu)
   const seconds = (performance.now() - startedAt) / 1_000
   const responses = output
     .trim()
@@ -67,7 +71,7 @@ export async function download(url: string, options: DownloadOptions): Promise<D
 /** The arguments for `repetitions` downloads by each of `clients`. */
 export function curlArguments(
   url: string,
-  { clients = 1, repetitions = 1, caFile, resolve }: DownloadOptions,
+  { clients = 1, repetitions = 1, caFile, resolve }: CurlDownloadOptions,
 ): string[] {
   const targets = Array.from({ length: clients * repetitions }, () => ['-o', '/dev/null', url]).flat()
   const parallel = clients === 1 ? [] : ['-Z', '--parallel-immediate', '--parallel-max', String(clients)]
@@ -77,9 +81,9 @@ export function curlArguments(
 }
 
 /** Runs a program to its end and gives its output. @throws Error with its output if it fails */
-export async function run(tool: Tool, args: readonly string[], cpu?: string): Promise<string> {
-  const command = [pathOf(tool), ...args]
-  const [program = '', ...rest] = cpu === undefined ? command : [pathOf('taskset'), '-c', cpu, ...command]
+export async function runBenchTool(tool: BenchToolName, args: readonly string[], cpu?: string): Promise<string> {
+  const command = [resolveToolPath(tool), ...args]
+  const [program = '', ...rest] = cpu === undefined ? command : [resolveToolPath('taskset'), '-c', cpu, ...command]
   const child = spawn(program, rest, { stdio: ['ignore', 'pipe', 'pipe'] })
   const ended = once(child, 'close')
   const [[code], stdout, stderr] = await Promise.all([ended, text(child.stdout), text(child.stderr)])

@@ -2,52 +2,60 @@ import { execFile } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { finish, Laptop, LOCK_FILE } from '../client/laptop.ts'
-import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { waitForH1 } from './bench-mirror.ts'
-import { BIG, MEDIUM, publishBig } from './big-provider.ts'
-import { TERRAMIRROR } from './init.ts'
-import { HOST } from './origin-files.ts'
-import { Rounds } from './rounds.ts'
-import { atLeast, below, quantity, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
-import { pathOf } from './tools.ts'
+import { LOCK_FILE, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
+import { formatHostBlock, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { waitForH1Hash } from './bench-mirror.ts'
+import { BIG_PROVIDER, MEDIUM_PROVIDER, publishBigProvider } from './big-provider.ts'
+import { TERRAMIRROR_COMMAND } from './init.ts'
+import { BENCH_REGISTRY_HOST } from './origin-files.ts'
+import { BenchmarkRounds } from './rounds.ts'
+import {
+  type BenchReportSection,
+  formatMeasurement,
+  rowWithMinRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
+import { resolveToolPath } from './tools.ts'
 
 const UNITS = 12
-const MAIN = `terraform {\n  required_providers {\n    big = { source = "${HOST}/${MEDIUM.provider}" }\n  }\n}\n`
+const MAIN = `terraform {\n  required_providers {\n    big = { source = "${BENCH_REGISTRY_HOST}/${MEDIUM_PROVIDER.provider}" }\n  }\n}\n`
 
 const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that share a provider of 400 MB. The runner is empty, and the mirror has the provider cached.
 Terragrunt's provider cache downloads from the same mirror. Disk space includes the cache, and counts hard links once.`
 
 /** How long `init` takes in a repository with many root modules. */
-export async function measureManyRoots(stage: Stage): Promise<Section> {
-  await publishBig(stage, MEDIUM)
+export async function measureManyRootModules(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBigProvider(stage, MEDIUM_PROVIDER)
   await using mirror = await stage.startMirror({ tls: true })
-  await using laptop = await Laptop.create()
+  await using laptop = await TestLaptop.create()
   const { caFile } = stage
   await laptop.write({
-    'registry.tfrc': hostConfig(HOST, { 'providers.v1': `${mirror.url}v1/providers/${HOST}/` }),
+    'registry.tfrc': formatHostBlock(BENCH_REGISTRY_HOST, {
+      'providers.v1': `${mirror.url}v1/providers/${BENCH_REGISTRY_HOST}/`,
+    }),
     'mirror.tfrc': networkMirrorConfig(`${mirror.url}providers/`),
   })
   const using = (name: string) => ({ TF_CLI_CONFIG_FILE: join(laptop.home, `${name}.tfrc`), SSL_CERT_FILE: caFile })
   const first = await laptop.project({ 'main.tf': MAIN })
-  await finish(laptop.start(['terraform', 'init'], { cwd: first, env: using('registry') }))
+  await waitForProcessResult(laptop.start(['terraform', 'init'], { cwd: first, env: using('registry') }))
   const lock = await readFile(join(first, LOCK_FILE), 'utf8')
-  await waitForH1(mirror.at(`${MEDIUM.provider}/${BIG.version}.json`), caFile)
+  await waitForH1Hash(mirror.at(`${MEDIUM_PROVIDER.provider}/${BIG_PROVIDER.version}.json`), caFile)
 
-  const terragrunt = [pathOf('terragrunt'), 'run', '--all', '--non-interactive', '--tf-path=terraform']
+  const terragrunt = [resolveToolPath('terragrunt'), 'run', '--all', '--non-interactive', '--tf-path=terraform']
   const setups = {
     mirror: { command: terragrunt, env: using('mirror') },
     terragrunt: {
-      command: [...terragrunt, '--provider-cache', `--provider-cache-registry-names=${HOST}`],
+      command: [...terragrunt, '--provider-cache', `--provider-cache-registry-names=${BENCH_REGISTRY_HOST}`],
       env: { ...using('mirror'), TG_PROVIDER_CACHE_DIR: laptop.cache },
     },
     exec: {
-      command: [...TERRAMIRROR, 'exec', '--', ...terragrunt],
+      command: [...TERRAMIRROR_COMMAND, 'exec', '--', ...terragrunt],
       env: { TERRAMIRROR_URL: mirror.url, TERRAMIRROR_CA_FILE: caFile },
     },
   }
-  const disk = new Rounds<keyof typeof setups>()
+  const disk = new BenchmarkRounds<keyof typeof setups>()
 
   async function time(setup: keyof typeof setups, { isLocked }: { isLocked: boolean }): Promise<number> {
     const { command, env } = setups[setup]
@@ -55,7 +63,7 @@ export async function measureManyRoots(stage: Stage): Promise<Section> {
     const units = Array.from({ length: UNITS }, (_, index) => unit.map(([name, text]) => [`${index}/${name}`, text]))
     const cwd = await laptop.project(Object.fromEntries(units.flat()))
     const startedAt = performance.now()
-    const { code, stdout, stderr } = await finish(laptop.start([...command, '--', 'init'], { cwd, env }))
+    const { code, stdout, stderr } = await waitForProcessResult(laptop.start([...command, '--', 'init'], { cwd, env }))
     const seconds = (performance.now() - startedAt) / 1_000
     if (code !== 0) throw new Error(stdout + stderr)
     if (setup === 'exec' && (await readFile(join(cwd, '0', LOCK_FILE), 'utf8')) !== lock)
@@ -66,7 +74,7 @@ export async function measureManyRoots(stage: Stage): Promise<Section> {
     return seconds
   }
 
-  const seconds = await Rounds.run(stage.rounds, {
+  const seconds = await BenchmarkRounds.run(stage.rounds, {
     mirror: () => time('mirror', { isLocked: false }),
     terragrunt: () => time('terragrunt', { isLocked: false }),
     exec: () => time('exec', { isLocked: false }),
@@ -74,18 +82,22 @@ export async function measureManyRoots(stage: Stage): Promise<Section> {
     execLocked: () => time('exec', { isLocked: true }),
   })
   const took = (what: string, name: Parameters<typeof seconds.spread>[0]) =>
-    told(what, quantity(seconds.spread(name), 's'))
+    rowWithoutTarget(what, formatMeasurement(seconds.spread(name), 's'))
   const rows = [
     took('without lock files, through the network mirror', 'mirror'),
     took("without lock files, Terragrunt's provider cache", 'terragrunt'),
     took('without lock files, `exec`', 'exec'),
     took("with lock files, Terragrunt's provider cache", 'terragruntLocked'),
     took('with lock files, `exec`', 'execLocked'),
-    atLeast("speedup without lock files, over Terragrunt's cache", 1, seconds.ratio('terragrunt', 'exec')),
-    atLeast("speedup with lock files, over Terragrunt's cache", 1, seconds.ratio('terragruntLocked', 'execLocked')),
-    told('disk space through the network mirror', quantity(disk.spread('mirror'), 'MB')),
-    told("disk space with Terragrunt's provider cache", quantity(disk.spread('terragrunt'), 'MB')),
-    below('disk space with `exec`', 450, 'MB', disk.spread('exec')),
+    rowWithMinRatio("speedup without lock files, over Terragrunt's cache", 1, seconds.ratio('terragrunt', 'exec')),
+    rowWithMinRatio(
+      "speedup with lock files, over Terragrunt's cache",
+      1,
+      seconds.ratio('terragruntLocked', 'execLocked'),
+    ),
+    rowWithoutTarget('disk space through the network mirror', formatMeasurement(disk.spread('mirror'), 'MB')),
+    rowWithoutTarget("disk space with Terragrunt's provider cache", formatMeasurement(disk.spread('terragrunt'), 'MB')),
+    rowWithUpperLimit('disk space with `exec`', 450, 'MB', disk.spread('exec')),
   ]
   return { title: 'Many root modules', method: METHOD, rows }
 }

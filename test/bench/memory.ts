@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ARCHIVE, publishArchive } from './archives.ts'
-import { waitForH1 } from './bench-mirror.ts'
-import { download } from './load.ts'
-import { spreadOf } from './rounds.ts'
-import { below, type Row, type Section } from './row.ts'
-import type { Stage } from './stage.ts'
+import { BENCH_ARCHIVE_PATH, publishBenchArchive } from './archives.ts'
+import { waitForH1Hash } from './bench-mirror.ts'
+import { downloadWithCurl } from './load.ts'
+import { computeMedianAndRange } from './rounds.ts'
+import { type BenchReportRow, type BenchReportSection, rowWithUpperLimit } from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
 
 const REST_MS = 3_000
 const DOWNLOADS = 32
@@ -14,8 +14,8 @@ const METHOD = `Resident memory of the process, with the options of \`npm start\
 peaks: while ${DOWNLOADS} clients download, and while an archive of 150 MB is fetched, verified and hashed.`
 
 /** How much memory a mirror takes. */
-export async function measureMemory(stage: Stage): Promise<Section> {
-  await publishArchive(stage)
+export async function measureMemory(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(stage)
   const idle: number[] = []
   const busy: number[] = []
   const cold: number[] = []
@@ -25,22 +25,22 @@ export async function measureMemory(stage: Stage): Promise<Section> {
     await using mirror = await stage.startMirror({ tls: true, dataDir })
     await sleep(REST_MS)
     idle.push(mirror.service.residentMB())
-    await download(mirror.at(ARCHIVE), { ...stage, clients: DOWNLOADS })
+    await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...stage, clients: DOWNLOADS })
     busy.push(mirror.service.peakMB())
   }
-  const rows: Row[] = [
-    below('idle', 90, 'MB', spreadOf(idle)),
-    below(`${DOWNLOADS} downloads of a cached archive`, 120, 'MB', spreadOf(busy)),
-    below('fetching an archive', 140, 'MB', spreadOf(cold)),
+  const rows: BenchReportRow[] = [
+    rowWithUpperLimit('idle', 90, 'MB', computeMedianAndRange(idle)),
+    rowWithUpperLimit(`${DOWNLOADS} downloads of a cached archive`, 120, 'MB', computeMedianAndRange(busy)),
+    rowWithUpperLimit('fetching an archive', 140, 'MB', computeMedianAndRange(cold)),
   ]
   return { title: 'Memory', method: METHOD, rows }
 }
 
 /** Starts a mirror, has it fetch the archive, and stops it. */
-async function fetchOnce(stage: Stage): Promise<{ dataDir: string; peakMB: number }> {
+async function fetchOnce(stage: BenchEnvironment): Promise<{ dataDir: string; peakMB: number }> {
   await using mirror = await stage.startMirror({ tls: true })
-  await download(mirror.at('bench/archive/1.0.0.json'), stage)
-  await download(mirror.at(ARCHIVE), stage)
-  await waitForH1(mirror.at('bench/archive/1.0.0.json'), stage.caFile)
+  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
+  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage)
+  await waitForH1Hash(mirror.at('bench/archive/1.0.0.json'), stage.caFile)
   return { dataDir: mirror.dataDir, peakMB: mirror.service.peakMB() }
 }

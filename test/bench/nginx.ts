@@ -2,8 +2,8 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Service } from './service.ts'
-import { pathOf } from './tools.ts'
+import { MonitoredProcess } from './service.ts'
+import { resolveToolPath } from './tools.ts'
 
 export interface NginxOptions {
   /** For nginx's files. Created if it does not exist. */
@@ -17,14 +17,14 @@ export interface NginxOptions {
 }
 
 /** Starts nginx with one worker. Disposing of it ends it. @throws Error with its log if it does not listen */
-export async function startNginx(options: NginxOptions): Promise<Service> {
+export async function startNginx(options: NginxOptions): Promise<MonitoredProcess> {
   const { directory, cpu, port } = options
   await mkdir(directory, { recursive: true })
   const configFile = join(directory, 'nginx.conf')
   const logFile = join(directory, 'error.log')
   await writeFile(configFile, configuration(options))
-  const command = [pathOf('nginx'), '-p', directory, '-c', configFile, '-e', logFile] as const
-  const nginx = new Service({ command: [...command], logFile, ...(cpu === undefined ? {} : { cpu }) })
+  const command = [resolveToolPath('nginx'), '-p', directory, '-c', configFile, '-e', logFile] as const
+  const nginx = new MonitoredProcess({ command: [...command], logFile, ...(cpu === undefined ? {} : { cpu }) })
   for (let tries = 0; tries < 200; tries++) {
     if (await listens(port)) return nginx
     await sleep(25)

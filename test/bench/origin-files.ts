@@ -1,7 +1,11 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { createOriginKey, type OriginKey } from '../fixtures/origin/origin-key.ts'
-import { buildRelease, type Publication, type Release } from '../fixtures/origin/release.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import {
+  buildProviderRelease,
+  type PublishProviderOptions,
+  type TestProviderRelease,
+} from '../fixtures/origin/release.ts'
 
 /** The ports of the origin: nginx over files. */
 export interface OriginPorts {
@@ -14,28 +18,28 @@ export interface OriginPorts {
 }
 
 /** The host that the providers of the benchmark belong to. */
-export const HOST = 'registry.example.test'
+export const BENCH_REGISTRY_HOST = 'registry.example.test'
 
 /**
  * An origin registry as static files, so that nginx can serve it. That is the fastest possible origin, and runs none of
  * our code. `root` is the document root of the registry's host.
  */
-export class OriginFiles {
+export class StaticRegistryFiles {
   readonly root: string
   readonly #tempDir: string
-  readonly #key: OriginKey
+  readonly #key: OriginSigningKey
 
-  constructor(parts: { root: string; tempDir: string; key: OriginKey }) {
+  constructor(parts: { root: string; tempDir: string; key: OriginSigningKey }) {
     this.root = parts.root
     this.#tempDir = parts.tempDir
     this.#key = parts.key
   }
 
-  static async create(directory: string): Promise<OriginFiles> {
-    const files = new OriginFiles({
+  static async create(directory: string): Promise<StaticRegistryFiles> {
+    const files = new StaticRegistryFiles({
       root: join(directory, 'origin-root'),
       tempDir: join(directory, 'releases'),
-      key: await createOriginKey(),
+      key: await createOriginSigningKey(),
     })
     await mkdir(join(directory, 'releases'), { recursive: true })
     await files.#write('.well-known/terraform.json', JSON.stringify({ 'providers.v1': '/v1/providers/' }))
@@ -43,11 +47,18 @@ export class OriginFiles {
   }
 
   /** Writes a signed release of a provider, `NAMESPACE/TYPE`, and a list with it and any `more` versions. */
-  async publish(publication: Publication, more: readonly string[] = []): Promise<Release> {
+  async publish(publication: PublishProviderOptions, more: readonly string[] = []): Promise<TestProviderRelease> {
     const { provider, version } = publication
     const [namespace = '', type = ''] = provider.split('/')
-    const location = { host: HOST, namespace, type, generation: 1, defaultKey: this.#key, tempDir: this.#tempDir }
-    const release = await buildRelease(publication, location)
+    const location = {
+      host: BENCH_REGISTRY_HOST,
+      namespace,
+      type,
+      generation: 1,
+      defaultKey: this.#key,
+      tempDir: this.#tempDir,
+    }
+    const release = await buildProviderRelease(publication, location)
     const platforms = release.packages.map(({ platform }) => {
       const [os, arch] = platform.split('_')
       return { os, arch }

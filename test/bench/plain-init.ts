@@ -1,18 +1,25 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { sha256 } from '../../src/server/store/digest.ts'
-import { finish, Laptop, LOCK_FILE, requireProviders } from '../client/laptop.ts'
-import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { until, waitForH1 } from './bench-mirror.ts'
-import { BLOCK_BYTES, publishBig, SMALL } from './big-provider.ts'
-import { PLATFORMS } from './documents.ts'
-import { HOST } from './origin-files.ts'
-import { versionOf } from './report.ts'
-import { Rounds } from './rounds.ts'
-import { atLeast, quantity, type Row, type Section, times, told } from './row.ts'
+import { sha256Hex } from '../../src/server/store/digest.ts'
+import { formatRequiredProviders, LOCK_FILE, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
+import { formatHostBlock, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { pollUntil, waitForH1Hash } from './bench-mirror.ts'
+import { PROVIDER_BINARY_BLOCK_BYTES, publishBigProvider, SMALL_PROVIDER } from './big-provider.ts'
+import { METADATA_BENCH_PLATFORMS } from './documents.ts'
+import { BENCH_REGISTRY_HOST } from './origin-files.ts'
+import { readToolVersion } from './report.ts'
+import { BenchmarkRounds } from './rounds.ts'
+import {
+  type BenchReportRow,
+  type BenchReportSection,
+  formatMeasurement,
+  formatRatio,
+  rowWithMinRatio,
+  rowWithoutTarget,
+} from './row.ts'
 import { endedChildrenCpuSeconds } from './service.ts'
-import type { Stage } from './stage.ts'
+import type { BenchEnvironment } from './stage.ts'
 
 const CLIENTS = Object.entries({ Terraform: 'terraform', OpenTofu: 'tofu' } as const)
 const TTL_MS = 15_000
@@ -29,60 +36,71 @@ const REQUESTS_METHOD = `The requests that reach the origin for one \`init\` of 
 service discovery is not counted in any row. The mirror's background work is counted until the origin has been idle for ${QUIET_MS / 1_000} s.`
 
 /** How long both clients take with nothing but a URL. */
-export async function measurePlainInit(stage: Stage): Promise<Section> {
+export async function measurePlainInit(stage: BenchEnvironment): Promise<BenchReportSection> {
   await using mirror = await stage.startMirror({ tls: true, config: { archives: { uncompressed: true } } })
   await using peer = await stage.startPeer()
-  await fillPeer(stage, await publishBig(stage, SMALL))
+  await fillPeer(stage, await publishBigProvider(stage, SMALL_PROVIDER))
   const configs = {
     origin: originConfig(stage),
     nginx: networkMirrorConfig(`https://localhost:${peer.ports.filesTls}/`),
     mirror: networkMirrorConfig(`${mirror.url}providers/`),
     'uncompressed URL': networkMirrorConfig(`${mirror.url}providers-uncompressed/`),
   }
-  const main = { 'main.tf': requireProviders({ big: SMALL.version }) }
+  const main = { 'main.tf': formatRequiredProviders({ big: SMALL_PROVIDER.version }) }
   await init(stage, 'terraform', configs['uncompressed URL'], main)
-  const document = `${mirror.url}providers-uncompressed/${HOST}/${SMALL.provider}/${SMALL.version}.json`
-  await until(async () => !(await waitForH1(document, stage.caFile)).includes('"zh:'), 200)
-  const rows: Row[] = []
+  const document = `${mirror.url}providers-uncompressed/${BENCH_REGISTRY_HOST}/${SMALL_PROVIDER.provider}/${SMALL_PROVIDER.version}.json`
+  await pollUntil(async () => !(await waitForH1Hash(document, stage.caFile)).includes('"zh:'), 200)
+  const rows: BenchReportRow[] = []
   for (const [client, tool] of CLIENTS) {
     const locked = { ...main, [LOCK_FILE]: (await init(stage, tool, configs.origin, main)).lockFile }
     for (const files of [locked, main]) {
-      const cpu = new Rounds<string>()
+      const cpu = new BenchmarkRounds<string>()
       const candidate = (source: string, config: string) => async () => {
         const before = mirror.service.writtenBytes()
         const { seconds, cpuSeconds } = await init(stage, tool, config, files)
-        const isCopy = mirror.service.writtenBytes() - before >= SMALL.blocks * BLOCK_BYTES
+        const isCopy = mirror.service.writtenBytes() - before >= SMALL_PROVIDER.blocks * PROVIDER_BINARY_BLOCK_BYTES
         if (isCopy !== (source === 'uncompressed URL')) throw new Error(`${source}: ${client} got the wrong archive`)
         cpu.add(source, cpuSeconds)
         return seconds
       }
       const candidates = Object.entries(configs).map(([source, config]) => [source, candidate(source, config)])
-      const clock = await Rounds.run<string>(stage.rounds, Object.fromEntries(candidates))
+      const clock = await BenchmarkRounds.run<string>(stage.rounds, Object.fromEntries(candidates))
       const what = `${client}, ${files === locked ? 'lock file' : 'no lock file'}`
       for (const source of Object.keys(configs))
         rows.push(
-          told(`${what}, ${source}`, [clock, cpu].map((each) => quantity(each.spread(source), 's')).join(', CPU ')),
+          rowWithoutTarget(
+            `${what}, ${source}`,
+            [clock, cpu].map((each) => formatMeasurement(each.spread(source), 's')).join(', CPU '),
+          ),
         )
-      const speedup = (source: string, other: string): Row =>
-        told(
+      const speedup = (source: string, other: string): BenchReportRow =>
+        rowWithoutTarget(
           `${what}, speedup of ${source} over ${other}`,
-          [clock, cpu].map((each) => times(each.ratio(other, source))).join(', CPU '),
+          [clock, cpu].map((each) => formatRatio(each.ratio(other, source))).join(', CPU '),
         )
-      const target = files === locked && atLeast(what, 1.8, clock.ratio('mirror', 'uncompressed URL'))
+      const target = files === locked && rowWithMinRatio(what, 1.8, clock.ratio('mirror', 'uncompressed URL'))
       rows.push(speedup('mirror', 'origin'), speedup('mirror', 'nginx'), speedup('uncompressed URL', 'origin'))
       rows.push({ ...target, ...speedup('uncompressed URL', 'mirror') })
     }
   }
-  return { title: 'Plain init', method: `${METHOD}\n- The second client is ${versionOf('tofu', ['version'])}.`, rows }
+  return {
+    title: 'Plain init',
+    method: `${METHOD}\n- The second client is ${readToolVersion('tofu', ['version'])}.`,
+    rows,
+  }
 }
 
 /** What an `init` costs the origin. */
-export async function measureOriginRequests(stage: Stage): Promise<Section> {
+export async function measureOriginRequests(stage: BenchEnvironment): Promise<BenchReportSection> {
   const versions = Object.fromEntries([...'abcde'].map((name) => [name, '1.0.0']))
   for (const [name, version] of Object.entries(versions))
-    await stage.publishOnce({ provider: `acme/${name}`, version, platforms: [...PLATFORMS, 'windows_arm64'] })
+    await stage.publishOnce({
+      provider: `acme/${name}`,
+      version,
+      platforms: [...METADATA_BENCH_PLATFORMS, 'windows_arm64'],
+    })
   const total = async () => (await stage.originRequests()).filter((line) => !line.includes('/.well-known/')).length
-  const rows: Row[] = []
+  const rows: BenchReportRow[] = []
   for (const [client, tool] of CLIENTS) {
     await using mirror = await stage.startMirror({
       tls: true,
@@ -91,13 +109,13 @@ export async function measureOriginRequests(stage: Stage): Promise<Section> {
     let seen = await total()
     const count = async (what: string, most?: number, config = networkMirrorConfig(`${mirror.url}providers/`)) => {
       const before = seen
-      await init(stage, tool, config, { 'main.tf': requireProviders(versions) })
+      await init(stage, tool, config, { 'main.tf': formatRequiredProviders(versions) })
       do {
         seen = await total()
         await sleep(QUIET_MS)
       } while ((await total()) > seen)
       const target = most !== undefined && { target: `≤ ${most}`, met: seen - before <= most }
-      rows.push({ ...told(`${client}, ${what}`, `${seen - before}`), ...target })
+      rows.push({ ...rowWithoutTarget(`${client}, ${what}`, `${seen - before}`), ...target })
       return seen - before
     }
     await count('empty cache', await count('without a mirror', undefined, originConfig(stage)))
@@ -109,25 +127,28 @@ export async function measureOriginRequests(stage: Stage): Promise<Section> {
 }
 
 /** Runs on a new machine, with `config` as the CLI configuration. @throws Error with the output if it fails */
-async function init({ caFile }: Stage, tool: string, config: string, files: Record<string, string>) {
-  await using laptop = await Laptop.create()
+async function init({ caFile }: BenchEnvironment, tool: string, config: string, files: Record<string, string>) {
+  await using laptop = await TestLaptop.create()
   const cwd = await laptop.project({ ...files, 'cli.tfrc': config })
   const env = { TF_CLI_CONFIG_FILE: join(cwd, 'cli.tfrc'), SSL_CERT_FILE: caFile, GODEBUG: process.env.GODEBUG }
   const [startedAt, cpuBefore] = [performance.now(), endedChildrenCpuSeconds()]
-  const { code, stdout, stderr } = await finish(laptop.start([tool, 'init'], { cwd, env }))
+  const { code, stdout, stderr } = await waitForProcessResult(laptop.start([tool, 'init'], { cwd, env }))
   const took = { seconds: (performance.now() - startedAt) / 1_000, cpuSeconds: endedChildrenCpuSeconds() - cpuBefore }
   if (code !== 0) throw new Error(stdout + stderr)
   return { ...took, lockFile: await readFile(join(cwd, LOCK_FILE), 'utf8') }
 }
 
-function originConfig({ origin }: Stage): string {
-  return hostConfig(HOST, { 'providers.v1': `https://localhost:${origin.slow}/v1/providers/` })
+function originConfig({ origin }: BenchEnvironment): string {
+  return formatHostBlock(BENCH_REGISTRY_HOST, { 'providers.v1': `https://localhost:${origin.slow}/v1/providers/` })
 }
 
-async function fillPeer({ copyToPeer }: Stage, archive: string): Promise<void> {
-  const directory = `${HOST}/${SMALL.provider}`
-  const archives = { linux_amd64: { url: 'archive.zip', hashes: [`zh:${sha256(await readFile(archive))}`] } }
+async function fillPeer({ copyToPeer }: BenchEnvironment, archive: string): Promise<void> {
+  const directory = `${BENCH_REGISTRY_HOST}/${SMALL_PROVIDER.provider}`
+  const archives = { linux_amd64: { url: 'archive.zip', hashes: [`zh:${sha256Hex(await readFile(archive))}`] } }
   await copyToPeer(`${directory}/archive.zip`, archive)
-  await copyToPeer(`${directory}/index.json`, Buffer.from(JSON.stringify({ versions: { [SMALL.version]: {} } })))
-  await copyToPeer(`${directory}/${SMALL.version}.json`, Buffer.from(JSON.stringify({ archives })))
+  await copyToPeer(
+    `${directory}/index.json`,
+    Buffer.from(JSON.stringify({ versions: { [SMALL_PROVIDER.version]: {} } })),
+  )
+  await copyToPeer(`${directory}/${SMALL_PROVIDER.version}.json`, Buffer.from(JSON.stringify({ archives })))
 }

@@ -1,16 +1,16 @@
-import { run } from './load.ts'
-import { HOST } from './origin-files.ts'
+import { runBenchTool } from './load.ts'
+import { BENCH_REGISTRY_HOST } from './origin-files.ts'
 import { CLIENT_CPU } from './service.ts'
 
 /** One request of `terraform init`. */
-export interface InitRequest {
+export interface TerraformInitRequest {
   readonly kind: 'document' | 'head' | 'archive'
   readonly port: number
   readonly path: string
 }
 
 /** What one `init` took. */
-export interface ReplayedInit {
+export interface InitReplayResult {
   readonly seconds: number
   /** The time of its slowest metadata request. */
   readonly documentSeconds: number
@@ -20,11 +20,13 @@ export interface ReplayedInit {
 const CURL_OPTIONS = { document: [], head: ['--head'], archive: ['-H', 'Connection: close'] }
 
 /** The requests that Terraform 1.11 sends to a network mirror to install version 1.0.0 of each provider. */
-export function requestsToMirror(port: number, providers: readonly string[]): InitRequest[] {
-  const directories = providers.map((provider) => `/providers/${HOST}/${provider}`)
+export function listInitRequestsToMirror(port: number, providers: readonly string[]): TerraformInitRequest[] {
+  const directories = providers.map((provider) => `/providers/${BENCH_REGISTRY_HOST}/${provider}`)
   return [
-    ...directories.map((directory): InitRequest => ({ kind: 'document', port, path: `${directory}/index.json` })),
-    ...directories.flatMap((directory): InitRequest[] => [
+    ...directories.map(
+      (directory): TerraformInitRequest => ({ kind: 'document', port, path: `${directory}/index.json` }),
+    ),
+    ...directories.flatMap((directory): TerraformInitRequest[] => [
       { kind: 'document', port, path: `${directory}/1.0.0.json` },
       ...archiveRequests(port, `${directory}/1.0.0/linux_amd64/archive.zip`),
     ]),
@@ -32,8 +34,11 @@ export function requestsToMirror(port: number, providers: readonly string[]): In
 }
 
 /** The same for a registry. `documents` has the download metadata of each provider. */
-export function requestsToOrigin(port: number, documents: ReadonlyMap<string, Record<string, unknown>>): InitRequest[] {
-  const document = (path: unknown): InitRequest => ({ kind: 'document', port, path: String(path) })
+export function listInitRequestsToOrigin(
+  port: number,
+  documents: ReadonlyMap<string, Record<string, unknown>>,
+): TerraformInitRequest[] {
+  const document = (path: unknown): TerraformInitRequest => ({ kind: 'document', port, path: String(path) })
   return [
     document('/.well-known/terraform.json'),
     ...[...documents.keys()].map((provider) => document(`/v1/providers/${provider}/versions`)),
@@ -47,7 +52,10 @@ export function requestsToOrigin(port: number, documents: ReadonlyMap<string, Re
 }
 
 /** Sends the requests one after another, from the client's core. @throws Error if one fails */
-export async function replayInit(requests: readonly InitRequest[], caFile: string): Promise<ReplayedInit> {
+export async function replayInitRequests(
+  requests: readonly TerraformInitRequest[],
+  caFile: string,
+): Promise<InitReplayResult> {
   const transfers = requests.flatMap(({ kind, port, path }) => [
     ...['--next', '-fsS', '--http1.1', '--no-sessionid', '--cacert', caFile, '-H', 'Accept-Encoding: gzip'],
     ...['--max-time', '600', '-o', '/dev/null', '-w', `${kind} %{time_total} %{size_download}\\n`],
@@ -55,7 +63,7 @@ export async function replayInit(requests: readonly InitRequest[], caFile: strin
     // A different host name keeps archives off the metadata connection.
     `https://${kind === 'document' ? 'localhost' : '127.0.0.1'}:${port}${path}`,
   ])
-  const output = await run('curl', ['--fail-early', ...transfers.slice(1)], CLIENT_CPU)
+  const output = await runBenchTool('curl', ['--fail-early', ...transfers.slice(1)], CLIENT_CPU)
   const init = { seconds: 0, documentSeconds: 0, bytes: 0 }
   for (const line of output.trim().split('\n')) {
     const [kind, seconds, bytes] = line.split(' ')
@@ -66,7 +74,7 @@ export async function replayInit(requests: readonly InitRequest[], caFile: strin
   return init
 }
 
-function archiveRequests(port: number, path: string): InitRequest[] {
+function archiveRequests(port: number, path: string): TerraformInitRequest[] {
   return [
     { kind: 'head', port, path },
     { kind: 'archive', port, path },

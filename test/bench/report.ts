@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { cpus, release, totalmem } from 'node:os'
-import { findMeasured, type Row, type Section } from './row.ts'
-import { formatSizing } from './sizing.ts'
-import { pathOf, type Tool } from './tools.ts'
+import { type BenchReportRow, type BenchReportSection, getRowMeasurement } from './row.ts'
+import { formatSizingGuide } from './sizing.ts'
+import { type BenchToolName, resolveToolPath } from './tools.ts'
 
 const MARKER = '<!-- The rest of this page is written by `npm run bench -- --write`, from test/bench/report.ts. -->\n'
 
@@ -107,24 +107,26 @@ Measurements have two significant digits, and are compared with their targets be
  * Replaces everything after the page's marker. Omits sections that were never measured.
  * @throws Error if a section lacks a row
  */
-export function replaceSummary(page: string, sections: readonly Section[]): string {
-  const titled = (title: string): Section[] => sections.filter((section) => section.title === title)
+export function replacePerformanceSummary(page: string, sections: readonly BenchReportSection[]): string {
+  const titled = (title: string): BenchReportSection[] => sections.filter((section) => section.title === title)
   const tables = TABLES.flatMap(({ introduction, rows }) => {
     const medians = rows.flatMap(([what, title, start]) =>
-      titled(title).map((section) => `| ${what} | ${findMeasured(section, start).replace(/ \[.*?\]/g, '')} |\n`),
+      titled(title).map((section) => `| ${what} | ${getRowMeasurement(section, start).replace(/ \[.*?\]/g, '')} |\n`),
     )
     return medians.length === 0 ? [] : `${introduction}\n| case | median |\n|---|---|\n${medians.join('')}`
   })
-  return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...titled('A morning of CI').map(formatSizing)].join('\n')
+  return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...titled('A morning of CI').map(formatSizingGuide)].join(
+    '\n',
+  )
 }
 
 /** The page with all figures, in Markdown. */
-export function formatFigures(sections: readonly Section[]): string {
+export function formatPerformancePage(sections: readonly BenchReportSection[]): string {
   return [FIGURES, ...sections.map(formatSection)].join('\n')
 }
 
 /** The inverse of `formatPerformancePage`. */
-export function parseFigures(page: string): Section[] {
+export function parsePerformancePage(page: string): BenchReportSection[] {
   const [, ...texts] = page.split('\n## ')
   return texts.map((text) => {
     const [head = '', table = ''] = text.split(`\n\n${TABLE_HEAD}\n`)
@@ -133,18 +135,21 @@ export function parseFigures(page: string): Section[] {
   })
 }
 
-function parseRow(line: string): Row {
+function parseRow(line: string): BenchReportRow {
   const cells = line.split(/(?<!\\)\|/).map((cell) => cell.trim().replaceAll('\\|', '|'))
   const [, what = '', target = '', measured = '', result] = cells
   return target === '' ? { what, measured } : { what, target, measured, met: result === 'yes' }
 }
 
 /** Each measured section takes the place of the one with its title, or goes to the end. */
-export function replaceSections(sections: readonly Section[], measured: readonly Section[]): Section[] {
+export function mergeReportSections(
+  sections: readonly BenchReportSection[],
+  measured: readonly BenchReportSection[],
+): BenchReportSection[] {
   return [...new Map([...sections, ...measured].map((section) => [section.title, section])).values()]
 }
 
-export function formatPlainSection({ title, rows }: Section): string {
+export function formatSectionForTerminal({ title, rows }: BenchReportSection): string {
   const lines = rows.map(({ what, measured, target, met }) => {
     const result = target === undefined ? '' : `  (target ${target}: ${met ? 'met' : 'NOT MET'})`
     return `  ${what.replaceAll('`', '')}: ${measured}${result}`
@@ -152,7 +157,7 @@ export function formatPlainSection({ title, rows }: Section): string {
   return [title, ...lines].join('\n')
 }
 
-function formatSection({ title, method, rows }: Section): string {
+function formatSection({ title, method, rows }: BenchReportSection): string {
   const lines = rows.map(({ what, target = '', measured, met }) => {
     const result = met === undefined ? '' : met ? 'yes' : '**no**'
     return `| ${what.replaceAll('|', '\\|')} | ${target} | ${measured} | ${result} |`
@@ -169,17 +174,17 @@ export function describeMachine(rounds: number): string {
     `${Math.round(totalmem() / 2 ** 30)} GiB`,
     `Linux ${release()}`,
     `Node.js ${process.versions.node}`,
-    versionOf('nginx', ['-v']),
-    versionOf('curl', ['--version']),
-    versionOf('terraform', ['version']),
+    readToolVersion('nginx', ['-v']),
+    readToolVersion('curl', ['--version']),
+    readToolVersion('terraform', ['version']),
   ]
   const date = new Date().toISOString().slice(0, 16).replace('T', ' ')
   return `Run of ${date} UTC, \`--rounds ${rounds}\`; load average at the end: ${load}.\n${facts.filter(Boolean).join(' · ')}`
 }
 
 /** The first line of a tool's version output. Some tools print it to stderr. */
-export function versionOf(tool: Tool, args: string[]): string {
-  const { stdout, stderr } = spawnSync(pathOf(tool), args, { encoding: 'utf8' })
+export function readToolVersion(tool: BenchToolName, args: string[]): string {
+  const { stdout, stderr } = spawnSync(resolveToolPath(tool), args, { encoding: 'utf8' })
   const line = `${stdout}${stderr}`.split('\n', 1)[0] ?? ''
   return line.replace(/^nginx version: /, '').split(' (')[0] ?? ''
 }

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { Rounds, spreadOf } from './rounds.ts'
-import { atLeast, atMost, below } from './row.ts'
+import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
+import { rowWithMaxRatio, rowWithMinRatio, rowWithUpperLimit } from './row.ts'
 
 describe('benchmark statistics', () => {
   it('ratios are computed per round, so a round that is slow for all candidates does not change them', () => {
-    const rounds = new Rounds<'mirror' | 'peer'>()
+    const rounds = new BenchmarkRounds<'mirror' | 'peer'>()
     for (const speed of [100, 10, 1]) {
       rounds.add('peer', speed)
       rounds.add('mirror', speed / 2)
@@ -16,22 +16,22 @@ describe('benchmark statistics', () => {
   it('the order of the benchmark candidates rotates in each round', async () => {
     const order: string[] = []
     const candidate = (name: string) => async () => order.push(name)
-    await Rounds.run(3, { a: candidate('a'), b: candidate('b'), c: candidate('c') })
+    await BenchmarkRounds.run(3, { a: candidate('a'), b: candidate('b'), c: candidate('c') })
     expect(order.join('')).toBe('abcbcacab')
   })
 
   it('the median of an even count is the mean of the middle two, and empty or NaN input throws', () => {
-    expect(spreadOf([4, 1, 3, 2])).toEqual({ median: 2.5, min: 1, max: 4 })
-    expect(() => spreadOf([])).toThrow('nothing was measured')
-    expect(() => spreadOf([1, Number.NaN])).toThrow('nothing was measured')
+    expect(computeMedianAndRange([4, 1, 3, 2])).toEqual({ median: 2.5, min: 1, max: 4 })
+    expect(() => computeMedianAndRange([])).toThrow('nothing was measured')
+    expect(() => computeMedianAndRange([1, Number.NaN])).toThrow('nothing was measured')
   })
 
   it('a target is checked against the median, inclusively for ≥ and ≤ but not for <', () => {
     const spread = { median: 0.6, min: 0.5, max: 0.7 }
-    expect(atLeast('x', 0.6, spread)).toMatchObject({ met: true, measured: '0.60 x [0.50..0.70]' })
-    expect(atLeast('x', 0.61, spread).met).toBe(false)
-    expect(atMost('x', 0.6, spread).met).toBe(true)
-    expect(atMost('x', 0.59, spread).met).toBe(false)
-    expect(below('x', 0.6, 's', spread)).toMatchObject({ met: false, target: '< 0.6 s' })
+    expect(rowWithMinRatio('x', 0.6, spread)).toMatchObject({ met: true, measured: '0.60 x [0.50..0.70]' })
+    expect(rowWithMinRatio('x', 0.61, spread).met).toBe(false)
+    expect(rowWithMaxRatio('x', 0.6, spread).met).toBe(true)
+    expect(rowWithMaxRatio('x', 0.59, spread).met).toBe(false)
+    expect(rowWithUpperLimit('x', 0.6, 's', spread)).toMatchObject({ met: false, target: '< 0.6 s' })
   })
 })

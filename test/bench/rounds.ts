@@ -1,4 +1,4 @@
-export interface Spread {
+export interface MedianAndRange {
   readonly median: number
   readonly min: number
   readonly max: number
@@ -8,15 +8,15 @@ export interface Spread {
  * The results of several candidates over the same rounds. They are compared round by round, because a temporary
  * slowdown of the machine affects all of them.
  */
-export class Rounds<Name extends string> {
+export class BenchmarkRounds<Name extends string> {
   readonly #values = new Map<Name, number[]>()
 
   /** Runs every candidate once a round, beginning with another one each time. */
   static async run<Name extends string>(
     count: number,
     candidates: Readonly<Record<Name, () => Promise<number>>>,
-  ): Promise<Rounds<Name>> {
-    const rounds = new Rounds<Name>()
+  ): Promise<BenchmarkRounds<Name>> {
+    const rounds = new BenchmarkRounds<Name>()
     const names = Object.keys(candidates) as Name[]
     for (let round = 0; round < count; round++) {
       for (let offset = 0; offset < names.length; offset++) {
@@ -31,19 +31,21 @@ export class Rounds<Name extends string> {
     this.#values.set(name, [...(this.#values.get(name) ?? []), value])
   }
 
-  spread(name: Name): Spread {
-    return spreadOf(this.#values.get(name) ?? [])
+  spread(name: Name): MedianAndRange {
+    return computeMedianAndRange(this.#values.get(name) ?? [])
   }
 
   /** The median and range of the per-round ratios. */
-  ratio(name: Name, peer: Name): Spread {
+  ratio(name: Name, peer: Name): MedianAndRange {
     const peers = this.#values.get(peer) ?? []
-    return spreadOf((this.#values.get(name) ?? []).map((value, round) => value / (peers[round] ?? Number.NaN)))
+    return computeMedianAndRange(
+      (this.#values.get(name) ?? []).map((value, round) => value / (peers[round] ?? Number.NaN)),
+    )
   }
 }
 
 /** @throws Error if `numbers` is empty or contains NaN */
-export function spreadOf(numbers: readonly number[]): Spread {
+export function computeMedianAndRange(numbers: readonly number[]): MedianAndRange {
   if (numbers.length === 0 || numbers.some(Number.isNaN)) throw new Error('nothing was measured')
   const sorted = numbers.toSorted((a, b) => a - b)
   const middle = sorted.length / 2

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs'
-import { pathOf } from './tools.ts'
+import { resolveToolPath } from './tools.ts'
 
 /** Servers get one core and their clients the other one, so that neither takes from the other. */
 export const SERVER_CPU = '0'
@@ -9,7 +9,7 @@ export const CLIENT_CPU = '1'
 /** `/proc` counts in hundredths of a second on every Linux that Node runs on. */
 const TICKS_PER_SECOND = 100
 
-export interface ServiceOptions {
+export interface MonitoredProcessOptions {
   readonly command: readonly [string, ...string[]]
   /** The cores that it may use; default all. */
   readonly cpu?: string
@@ -20,12 +20,12 @@ export interface ServiceOptions {
 }
 
 /** A server process whose CPU and memory use can be read. Disposing of it ends the process. */
-export class Service implements AsyncDisposable {
+export class MonitoredProcess implements AsyncDisposable {
   readonly child: ChildProcess
   readonly #exited: Promise<unknown>
 
-  constructor({ command, cpu, cwd, env, logFile }: ServiceOptions) {
-    const [program, ...args] = cpu === undefined ? command : [pathOf('taskset'), '-c', cpu, ...command]
+  constructor({ command, cpu, cwd, env, logFile }: MonitoredProcessOptions) {
+    const [program, ...args] = cpu === undefined ? command : [resolveToolPath('taskset'), '-c', cpu, ...command]
     const log = openSync(logFile, 'a')
     this.child = spawn(program, args, { stdio: ['ignore', 'pipe', log], cwd, env })
     closeSync(log)

@@ -1,4 +1,4 @@
-import { findMeasured, type Section } from './row.ts'
+import { type BenchReportSection, getRowMeasurement } from './row.ts'
 
 const LINK_SPEEDS_GBIT = [1, 10, 25]
 /** The rest of a network link or a core is left for overhead and peaks. */
@@ -8,8 +8,8 @@ const MEMORY_MARGIN = 1.25
 const MEMORY_STEP_MIB = 64
 
 /** Which machine serves how many runners, in Markdown. @throws Error if the morning of CI lacks a figure */
-export function formatSizing(morning: Section): string {
-  const figure = (row: string): number => Number.parseFloat(findMeasured(morning, row))
+export function formatSizingGuide(morning: BenchReportSection): string {
+  const figure = (row: string): number => Number.parseFloat(getRowMeasurement(morning, row))
   const initMB = figure('archives of one')
   const perCore = (LOAD * 60_000) / figure('cached, CPU time')
   const peak = Math.max(figure('cached, peak memory'), figure('cold, peak memory'))

@@ -2,19 +2,19 @@ import { copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { freePorts } from '../fixtures/free-port.ts'
-import type { Publication } from '../fixtures/origin/release.ts'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
-import { type BenchMirror, type CertificateFiles, type MirrorSettings, startBenchMirror } from './bench-mirror.ts'
+import type { PublishProviderOptions } from '../fixtures/origin/release.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
+import { type BenchMirror, type BenchMirrorSettings, type CertificateFiles, startBenchMirror } from './bench-mirror.ts'
 import { startNginx } from './nginx.ts'
-import { HOST, OriginFiles, type OriginPorts } from './origin-files.ts'
-import type { Service } from './service.ts'
+import { BENCH_REGISTRY_HOST, type OriginPorts, StaticRegistryFiles } from './origin-files.ts'
+import type { MonitoredProcess } from './service.ts'
 
 /** The bandwidth of the throttled origin for one client, as nginx's `limit_rate`. */
-export const SLOW_RATE = '50m'
+export const SLOW_ORIGIN_RATE = '50m'
 
 /** The peer: nginx over the same files as the mirror, with the same certificate. */
-export interface Peer extends AsyncDisposable {
-  readonly service: Service
+export interface NginxBaseline extends AsyncDisposable {
+  readonly service: MonitoredProcess
   readonly ports: {
     readonly files: number
     readonly filesLogged: number
@@ -30,19 +30,19 @@ export interface Peer extends AsyncDisposable {
 }
 
 /** The origin, files and certificates that all parts of the benchmark share. */
-export interface Stage {
+export interface BenchEnvironment {
   readonly directory: string
   readonly rounds: number
-  readonly files: OriginFiles
+  readonly files: StaticRegistryFiles
   readonly origin: OriginPorts
   readonly caFile: string
   readonly certificate: CertificateFiles
   /** Starts a mirror of the origin with its own data directory, as `npm start` does. The caller disposes of it. */
-  startMirror(settings: MirrorSettings): Promise<BenchMirror>
+  startMirror(settings: BenchMirrorSettings): Promise<BenchMirror>
   /** Starts nginx as the peer. The caller disposes of it. */
-  startPeer(cpu?: string): Promise<Peer>
+  startPeer(cpu?: string): Promise<NginxBaseline>
   /** Publishes a provider at the origin, unless another part of the benchmark did before. */
-  publishOnce(publication: Publication, more?: readonly string[]): Promise<void>
+  publishOnce(publication: PublishProviderOptions, more?: readonly string[]): Promise<void>
   /** Makes the peer serve `content` at `path`. A string names a file to copy. */
   copyToPeer(path: string, content: Uint8Array | string): Promise<void>
   /** The number of archive requests to the origin since the last call. */
@@ -52,12 +52,12 @@ export interface Stage {
 }
 
 /** Creates certificates and directories, and starts the origin. Disposing of the result removes them all. */
-export async function openStage(rounds: number): Promise<Stage & AsyncDisposable> {
+export async function openBenchEnvironment(rounds: number): Promise<BenchEnvironment & AsyncDisposable> {
   await using opened = new AsyncDisposableStack()
   const directory = await mkdtemp(join(tmpdir(), 'terramirror-bench-'))
   opened.defer(() => rm(directory, { recursive: true, force: true }))
   const certificate = await makeCertificate(directory)
-  const files = await OriginFiles.create(directory)
+  const files = await StaticRegistryFiles.create(directory)
   const peerRoot = join(directory, 'peer-root')
   await mkdir(peerRoot)
   const [fast = 0, slow = 0, documents = 0] = await freePorts(3)
@@ -110,8 +110,8 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
 }
 
 async function makeCertificate(directory: string): Promise<CertificateFiles> {
-  const ca = await createTestAuthority()
-  const { cert, key } = await ca.issue(['localhost', '127.0.0.1', HOST])
+  const ca = await createTestCa()
+  const { cert, key } = await ca.issue(['localhost', '127.0.0.1', BENCH_REGISTRY_HOST])
   const files = {
     certFile: join(directory, 'cert.pem'),
     keyFile: join(directory, 'key.pem'),
@@ -132,7 +132,7 @@ function originServers(
   server { listen 127.0.0.1:${fast} ssl; root ${root}; access_log ${log} target;
     default_type application/json; }
   server { listen 127.0.0.1:${slow} ssl; root ${root}; access_log ${log} target;
-    default_type application/json; location /releases/ { limit_rate ${SLOW_RATE}; output_buffers 2 512k; } }
+    default_type application/json; location /releases/ { limit_rate ${SLOW_ORIGIN_RATE}; output_buffers 2 512k; } }
   server { listen 127.0.0.1:${documents}; root ${peerRoot}; }`
 }
 
@@ -142,7 +142,7 @@ async function startPeer(options: {
   certificate: CertificateFiles
   origin: OriginPorts
   cpu: string | undefined
-}): Promise<Peer> {
+}): Promise<NginxBaseline> {
   const { directory, peerRoot, certificate, origin, cpu } = options
   const [files = 0, filesLogged = 0, filesTls = 0, cached = 0, cachedOrigin = 0, cachedSlowOrigin = 0, plain = 0] =
     await freePorts(7)
@@ -164,7 +164,7 @@ async function startPeer(options: {
       proxy_cache_lock on;
       proxy_cache_lock_timeout 600s;
       proxy_cache_lock_age 600s;
-      proxy_ssl_name ${HOST};
+      proxy_ssl_name ${BENCH_REGISTRY_HOST};
       proxy_ssl_server_name on;
       proxy_ssl_verify on;
       proxy_ssl_trusted_certificate ${certificate.caFile};

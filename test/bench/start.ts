@@ -2,10 +2,17 @@ import { spawnSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { fillDataFolder } from './fill-data-folder.ts'
-import { Rounds, type Spread } from './rounds.ts'
-import { atMost, below, quantity, type Row, type Section, told } from './row.ts'
-import type { Stage } from './stage.ts'
+import { fillDataDirectory } from './fill-data-folder.ts'
+import { BenchmarkRounds, type MedianAndRange } from './rounds.ts'
+import {
+  type BenchReportRow,
+  type BenchReportSection,
+  formatMeasurement,
+  rowWithMaxRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
+import type { BenchEnvironment } from './stage.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const SIZES = [0, 10_000, 100_000]
@@ -15,38 +22,38 @@ const COLD_STARTS = 3
 const METHOD = `Time from process start until the mirror prints that it is serving, with ${STARTS} starts for each row. The peer is the same code compiled by \`tsc\`,
 without bundling or a compile cache. The "cold" row has ${COLD_STARTS} starts, each after the page cache is dropped.`
 
-export async function measureStart(stage: Stage): Promise<Section> {
+export async function measureStartupTime(stage: BenchEnvironment): Promise<BenchReportSection> {
   const unbundled = compileUnbundled(stage)
-  const rows: Row[] = []
+  const rows: BenchReportRow[] = []
   for (const packages of SIZES) {
     const dataDir = join(stage.directory, `data-${packages}`)
-    if (packages > 0) await fillDataFolder(dataDir, packages)
+    if (packages > 0) await fillDataDirectory(dataDir, packages)
     const start = (main?: string) => startOnce(stage, dataDir, main)
     const what = `${packages.toLocaleString('en')} packages`
-    const times = await Rounds.run(STARTS, { mirror: () => start(), unbundled: () => start(unbundled) })
+    const times = await BenchmarkRounds.run(STARTS, { mirror: () => start(), unbundled: () => start(unbundled) })
     if (packages === 0) {
-      rows.push(atMost(`${what}, compared with the unbundled code`, 0.65, times.ratio('mirror', 'unbundled')))
-      rows.push(told(`${what}, unbundled code`, quantity(times.spread('unbundled'), 'ms')))
+      rows.push(rowWithMaxRatio(`${what}, compared with the unbundled code`, 0.65, times.ratio('mirror', 'unbundled')))
+      rows.push(rowWithoutTarget(`${what}, unbundled code`, formatMeasurement(times.spread('unbundled'), 'ms')))
     }
-    rows.push(told(`${what}, warm page cache`, quantity(times.spread('mirror'), 'ms')))
+    rows.push(rowWithoutTarget(`${what}, warm page cache`, formatMeasurement(times.spread('mirror'), 'ms')))
     if (packages === SIZES.at(-1)) rows.push(await measureColdStart(what, start))
   }
   return { title: 'Startup', method: METHOD, rows }
 }
 
-async function measureColdStart(what: string, start: () => Promise<number>): Promise<Row> {
-  if (!dropCaches()) return told(`${what}, cold`, 'not measured: only root can drop the page cache')
-  const cold = await Rounds.run(COLD_STARTS, {
+async function measureColdStart(what: string, start: () => Promise<number>): Promise<BenchReportRow> {
+  if (!dropCaches()) return rowWithoutTarget(`${what}, cold`, 'not measured: only root can drop the page cache')
+  const cold = await BenchmarkRounds.run(COLD_STARTS, {
     mirror: () => {
       dropCaches()
       return start()
     },
   })
-  const spread: Spread = cold.spread('mirror')
-  return below(`${what}, cold`, 1_000, 'ms', spread)
+  const spread: MedianAndRange = cold.spread('mirror')
+  return rowWithUpperLimit(`${what}, cold`, 1_000, 'ms', spread)
 }
 
-async function startOnce(stage: Stage, dataDir: string, main?: string): Promise<number> {
+async function startOnce(stage: BenchEnvironment, dataDir: string, main?: string): Promise<number> {
   await using mirror = await stage.startMirror({
     tls: true,
     dataDir,
@@ -56,7 +63,7 @@ async function startOnce(stage: Stage, dataDir: string, main?: string): Promise<
 }
 
 /** Compiles the sources with `tsc`, into a directory from which they can resolve their dependencies. */
-function compileUnbundled({ directory }: Stage): string {
+function compileUnbundled({ directory }: BenchEnvironment): string {
   const target = join(directory, 'unbundled')
   mkdirSync(target)
   symlinkSync(join(ROOT, 'node_modules'), join(target, 'node_modules'))

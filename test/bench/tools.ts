@@ -17,25 +17,25 @@ const SOURCES = {
 } as const
 
 /** A program that the benchmark drives. */
-export type Tool = keyof typeof SOURCES
+export type BenchToolName = keyof typeof SOURCES
 
 /**
  * Also searches `sbin`, where Debian installs servers.
  * @throws Error that says how to install the tool
  */
-export function pathOf(tool: Tool): string {
+export function resolveToolPath(tool: BenchToolName): string {
   const found = find(tool)
   if (found === undefined) throw missing([tool])
   return found
 }
 
 /** @throws Error that names all that is missing, and how to install it */
-export function assertTools(tools: Iterable<Tool>): void {
+export function assertToolsInstalled(tools: Iterable<BenchToolName>): void {
   const absent = [...new Set(tools)].filter((tool) => find(tool) === undefined)
   if (absent.length > 0) throw missing(absent)
 }
 
-function find(tool: Tool): string | undefined {
+function find(tool: BenchToolName): string | undefined {
   for (const directory of [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/local/sbin']) {
     const path = join(directory, tool)
     try {
@@ -48,6 +48,6 @@ function find(tool: Tool): string | undefined {
   return undefined
 }
 
-function missing(tools: readonly Tool[]): Error {
+function missing(tools: readonly BenchToolName[]): Error {
   return new Error(tools.map((tool) => `${tool} is not installed: ${SOURCES[tool]}`).join('\n'))
 }

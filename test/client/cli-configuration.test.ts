@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { redirectCliConfiguration } from '../../src/client/exec/cli-configuration.ts'
 import { readUserCliConfiguration } from '../../src/client/exec/user-cli-configuration.ts'
-import { withoutAutomaticCache } from '../../src/client/prepare/provider-sources.ts'
+import { withoutTerragruntPluginCache } from '../../src/client/prepare/provider-sources.ts'
 import { formatHcl1 } from '../../src/terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../src/terraform/hcl/hcl1-syntax.ts'
 
@@ -40,6 +40,6 @@ test('relative paths of OCI credential files become absolute in the copied CLI c
 
 test("only Terragrunt's automatic plugin cache is disabled, not one with a similar path", () => {
   const env = { TF_PLUGIN_CACHE_DIR: '/repo/.terragrunt-cache/providers' }
-  expect(withoutAutomaticCache(env)).toEqual(env)
-  expect(withoutAutomaticCache({ TF_PLUGIN_CACHE_DIR: '/home/a/.cache/terragrunt/providers' })).toEqual({})
+  expect(withoutTerragruntPluginCache(env)).toEqual(env)
+  expect(withoutTerragruntPluginCache({ TF_PLUGIN_CACHE_DIR: '/home/a/.cache/terragrunt/providers' })).toEqual({})
 })

@@ -8,14 +8,14 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../clients.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { GitStage, itemOf, operate } from '../fixtures/git-stage.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-stage.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../fixtures/module-client.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, prefers } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
-import { commandOf, finish, Laptop, LOCK_FILE, requireProviders } from './laptop.ts'
+import { formatRequiredProviders, getClientCommandName, LOCK_FILE, TestLaptop, waitForProcessResult } from './laptop.ts'
 
 const clients = findClients()
 const [first] = clients
@@ -24,28 +24,28 @@ const TOKEN = 'token-of-the-platform-team-0123456789'
 const PAYMENTS_TOKEN = 'token-of-the-payments-team-0123456789'
 const EVERYTHING = {
   'main.tf':
-    requireProviders({ widget: '1.0.0' }) +
-    moduleCalls({
-      registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
-      https: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
-      ssh: { source: `git@${HOST}:git/acme/keyed.git?ref=v1.0.0` },
+    formatRequiredProviders({ widget: '1.0.0' }) +
+    formatModuleCalls({
+      registry: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' },
+      https: { source: `${getGitItemName('plain')}.git?ref=v1.0.0` },
+      ssh: { source: `git@${REGISTRY_HOST}:git/acme/keyed.git?ref=v1.0.0` },
     }),
 }
-const WIDGET = `${HOST}/acme/widget 1.0.0 ${CURRENT_PLATFORM}`
+const WIDGET = `${REGISTRY_HOST}/acme/widget 1.0.0 ${CURRENT_PLATFORM}`
 const node = (script: string): string[] => [process.execPath, '--eval', script]
 
 describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
-  let stage: GitStage
+  let stage: GitTestbed
   let mirror: TestMirror
-  const init = [first ? commandOf(first) : '', 'init']
+  const init = [first ? getClientCommandName(first) : '', 'init']
 
   beforeAll(async () => {
-    stage = await GitStage.open()
+    stage = await GitTestbed.open()
     for (const name of ['registered', 'plain', 'keyed']) await stage.publish(name)
     stage.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
-      location: `${itemOf('registered')}.git?ref=v1.0.0`,
+      location: `${getGitItemName('registered')}.git?ref=v1.0.0`,
     })
     for (const name of ['widget', 'forged']) {
       const listedKeys = name === 'forged' ? { listedKeys: [] } : {}
@@ -63,8 +63,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
         },
       },
       policies: {
-        payments: { providers: { include: [`${HOST}/acme/*`] }, git: { include: [`${HOST}/git/acme/plain`] } },
-        secret: { git: { include: [`${HOST}/git/acme/merger`] } },
+        payments: {
+          providers: { include: [`${REGISTRY_HOST}/acme/*`] },
+          git: { include: [`${REGISTRY_HOST}/git/acme/plain`] },
+        },
+        secret: { git: { include: [`${REGISTRY_HOST}/git/acme/merger`] } },
       },
     })
   })
@@ -73,8 +76,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     await stage?.[Symbol.asyncDispose]()
   })
 
-  async function signedIn(client = first): Promise<Laptop> {
-    const laptop = await Laptop.create(client)
+  async function signedIn(client = first): Promise<TestLaptop> {
+    const laptop = await TestLaptop.create(client)
     await laptop.useMirror(mirror, TOKEN)
     return laptop
   }
@@ -88,7 +91,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     test("installs a provider, a registry module and git modules from a team's mirror, and leaves only its cache", async () => {
       await using laptop = await signedIn(client)
       const cwd = await laptop.project(EVERYTHING)
-      const run = await laptop.exec([commandOf(client), 'init'], { cwd })
+      const run = await laptop.exec([getClientCommandName(client), 'init'], { cwd })
       expect(run).toMatchObject({
         code: 0,
         summary: expect.stringMatching(
@@ -105,7 +108,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   })
 
   test('installs providers and modules from the built-in mirror, and again when the origin is down', async () => {
-    await using laptop = await Laptop.create(first)
+    await using laptop = await TestLaptop.create(first)
     await laptop.configureBuiltIn(stage.origin)
     const run = async () => {
       const cwd = await laptop.project(EVERYTHING)
@@ -132,9 +135,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   test("hides the mirror's token from the command, and the user's registry tokens from the mirror", async () => {
     await using laptop = await signedIn()
     await laptop.write({
-      '.terraformrc': `credentials "${HOST}" { token = "for-the-origin" }\nhost "${HOST}" { services = {} }\n`,
+      '.terraformrc': `credentials "${REGISTRY_HOST}" { token = "for-the-origin" }\nhost "${REGISTRY_HOST}" { services = {} }\n`,
     })
-    const cwd = await laptop.project({ 'main.tf': requireProviders({ widget: '1.0.0' }) })
+    const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ widget: '1.0.0' }) })
     const { code, stdout } = await laptop.exec(['sh', '-c', `env; cat "$TERRAMIRROR_SESSION"/*.*; ${init.join(' ')}`], {
       cwd,
     })
@@ -150,7 +153,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
         .then((all) => console.log(all.map(({ status }) => status).join(), require('fs').statSync(process.env.TERRAMIRROR_SESSION).mode & 0o777))`
     expect((await laptop.exec(node(script))).stdout).toBe(`200,403,403 ${0o700}\n`)
     const env = { GIT_TRACE: '1' }
-    const { stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/git/acme/plain.git`], { env })
+    const { stderr } = await laptop.exec(['git', 'ls-remote', `https://${REGISTRY_HOST}/git/acme/plain.git`], { env })
     expect(stderr).toMatch(/git-remote-http \S+ http:\/\/127\.0\.0\.1:\d+\/git\//)
   })
 
@@ -158,10 +161,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     await using laptop = await signedIn()
     const env = { GIT_CONFIG_COUNT: '1', GIT_CONFIG_KEY_0: 'user.name', GIT_CONFIG_VALUE_0: 'Ada' }
     expect((await laptop.exec(['git', 'config', 'user.name'], { env })).stdout).toBe('Ada\n')
-    const other = `git@${HOST}:elsewhere/app.git`
+    const other = `git@${REGISTRY_HOST}:elsewhere/app.git`
     expect((await laptop.exec(['git', 'ls-remote', '--get-url', other])).stdout).toBe(`${other}\n`)
-    const { summary, stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/elsewhere/app.git`])
-    expect(summary).toContain(`Bypassed the mirror: ${HOST}/elsewhere/app`)
+    const { summary, stderr } = await laptop.exec(['git', 'ls-remote', `https://${REGISTRY_HOST}/elsewhere/app.git`])
+    expect(summary).toContain(`Bypassed the mirror: ${REGISTRY_HOST}/elsewhere/app`)
     // The proxy that nothing listens at.
     expect(stderr).toMatch(/127\.0\.0\.1 port 1\b/)
   })
@@ -172,14 +175,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       '.terraformrc': `plugin_cache_dir = "\${HOME}/plugins"\nprovider_installation {\n  network_mirror { url = "https://127.0.0.1:1/" }\n}\n`,
       'plugins/.keep': '',
       '.terraform.d/credentials.tfrc.json': '{"credentials": {"app.terraform.io": {"token": "from-login"}}}',
-      '.terraform.d/later.tfrc': `plugin_cache_dir = "/ignored"\nhost "${HOST}" {\n  services = { "tfe.v2" = "/api/v2/" }\n}\n`,
+      '.terraform.d/later.tfrc': `plugin_cache_dir = "/ignored"\nhost "${REGISTRY_HOST}" {\n  services = { "tfe.v2" = "/api/v2/" }\n}\n`,
     })
-    const cwd = await laptop.project({ 'main.tf': requireProviders({ widget: '1.0.0' }) })
+    const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ widget: '1.0.0' }) })
     const { code, stdout } = await laptop.exec(['sh', '-c', `cat "$TERRAFORM_CONFIG"; ${init.join(' ')}`], { cwd })
     expect(code).toBe(0)
     expect(stdout).toContain('from-login')
     expect(stdout).toContain('"tfe.v2" = "/api/v2/"')
-    expect(await readdir(join(laptop.home, 'plugins'))).toContain(HOST)
+    expect(await readdir(join(laptop.home, 'plugins'))).toContain(REGISTRY_HOST)
   })
 
   test("gives each client its own CLI configuration, and both clients' credentials if no shim starts it", async () => {
@@ -194,7 +197,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       })
     }
     const env = { PATH: `${laptop.home}/bin:${laptop.env.PATH}` }
-    await finish(laptop.start(['chmod', '-R', '+x', 'bin']))
+    await waitForProcessResult(laptop.start(['chmod', '-R', '+x', 'bin']))
     const { stdout } = await laptop.exec(['sh', '-c', 'terraform get; tofu get; tofu plan; bin/tofu get'], { env })
     expect(stdout).toBe('of-terraform\nof-tofu\n\nof-tofu of-terraform\n')
   })
@@ -205,7 +208,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       '.tofurc': 'provider_installation {\n  filesystem_mirror { path = "/patched" }\n}\n',
       'tofu1.11.5': '#!/bin/sh\ncat "$TF_CLI_CONFIG_FILE"\n',
     })
-    await finish(laptop.start(['chmod', '+x', 'tofu1.11.5']))
+    await waitForProcessResult(laptop.start(['chmod', '+x', 'tofu1.11.5']))
     expect((await laptop.exec(['./tofu1.11.5', 'get'])).stdout).toContain('/patched')
     expect((await laptop.exec(['true'])).stderr).toContain('different provider_installation blocks')
   })
@@ -213,7 +216,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   test('gives clients what the command writes to TF_CLI_CONFIG_FILE, and warns if a change reaches only some', async () => {
     await using laptop = await signedIn()
     await laptop.write({ 'own.tfrc': '', 'bin/terraform': '#!/bin/sh\ncat "$TF_CLI_CONFIG_FILE"\n' })
-    await finish(laptop.start(['chmod', '+x', 'bin/terraform']))
+    await waitForProcessResult(laptop.start(['chmod', '+x', 'bin/terraform']))
     const write = (file: string) => `echo 'plugin_cache_dir = "/written"' > ${file}`
     const script = `${write('"$TF_CLI_CONFIG_FILE"')}; terraform plan; terraform get; "$@" -- terraform get`
     const env = { TF_CLI_CONFIG_FILE: 'own.tfrc', PATH: `${laptop.home}/bin:${laptop.env.PATH}` }
@@ -235,7 +238,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
 
   test('names the cause of a rejection in the summary', async () => {
     await using laptop = await signedIn()
-    const cwd = await laptop.project({ 'main.tf': requireProviders({ forged: '1.0.0' }) })
+    const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ forged: '1.0.0' }) })
     expect(await laptop.exec(init, { cwd })).toMatchObject({
       code: 1,
       summary: expect.stringMatching(/Rejected: .*\(SIGNATURE_REQUIRED\), request \S+$/),
@@ -248,12 +251,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(await profile(TOKEN)).toEqual({
       caller: expect.any(String),
       origins: stage.origin.hosts,
-      git: { [HOST]: { include: ['git/acme/*'], aliases: [] } },
+      git: { [REGISTRY_HOST]: { include: ['git/acme/*'], aliases: [] } },
     })
     expect(await profile(PAYMENTS_TOKEN)).toEqual({
       caller: 'payments',
-      origins: [HOST],
-      git: { [HOST]: { include: ['git/acme/plain'], aliases: [] } },
+      origins: [REGISTRY_HOST],
+      git: { [REGISTRY_HOST]: { include: ['git/acme/plain'], aliases: [] } },
     })
     expect((await mirror.request('/v1/client')).status).toBe(401)
   })
@@ -293,7 +296,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   test('reads a token file again for every request', async () => {
     await using laptop = await signedIn()
     await laptop.write({ token: `${TOKEN}\r\n` })
-    const list = `git ls-remote https://${HOST}/git/acme/plain.git`
+    const list = `git ls-remote https://${REGISTRY_HOST}/git/acme/plain.git`
     const run = await laptop.exec(['sh', '-c', `${list} && echo other > token && ${list}`], {
       flags: ['--token-file', 'token'],
     })
@@ -334,7 +337,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     await using laptop = await signedIn()
     const child = laptop.start([...PROGRAM, 'exec', '--quiet', '--', 'sh', '-c', 'cat; exit 42'])
     child.stdin?.write('yes\n')
-    expect(await finish(child)).toMatchObject({ code: 42, stdout: 'yes\n' })
+    expect(await waitForProcessResult(child)).toMatchObject({ code: 42, stdout: 'yes\n' })
     expect(await laptop.exec(['no-such-program'])).toMatchObject({
       code: 127,
       summary: 'no-such-program: command not found',
@@ -376,20 +379,22 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project(EVERYTHING)
     const repositories = ['keyed', 'plain'].flatMap((name) => [
-      `module ${itemOf(name)}`,
-      `module ${itemOf(name)} v1.0.0`,
+      `module ${getGitItemName(name)}`,
+      `module ${getGitItemName(name)} v1.0.0`,
     ])
-    const used = [...repositories, `module ${HOST}/acme/net/aws 1.0.0`, WIDGET]
+    const used = [...repositories, `module ${REGISTRY_HOST}/acme/net/aws 1.0.0`, WIDGET]
     for (const command of [init, ['sh', '-c', init.join(' ')]]) {
       await laptop.exec(command, { cwd, flags: ['--record', 'used.txt'] })
       expect((await readFile(join(cwd, 'used.txt'), 'utf8')).match(/^[^#\n].*/gm)).toEqual(used)
     }
     await using other = await stage.start()
     const file = join(cwd, 'export.tar')
-    expect((await operate(other, 'warm', '--no-follow-modules', '--from-file', join(cwd, 'used.txt'))).code).toBe(0)
-    expect((await operate(other, 'export', file)).code).toBe(0)
+    expect(
+      (await runAdminCommand(other, 'warm', '--no-follow-modules', '--from-file', join(cwd, 'used.txt'))).code,
+    ).toBe(0)
+    expect((await runAdminCommand(other, 'export', file)).code).toBe(0)
 
-    await using offline = await Laptop.create(first)
+    await using offline = await TestLaptop.create(first)
     await offline.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
     expect(await offline.terramirror(['import', '--local', file])).toMatchObject({ code: 0 })
     const there = await offline.project(EVERYTHING)
@@ -404,9 +409,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   test.runIf(hasPrograms('terragrunt'))('fetches and records the git source of a Terragrunt unit', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project({
-      'terragrunt.hcl': `terraform {\n  source = "${itemOf('plain')}.git//.?ref=\${lower("V1.0.0")}"\n}\n`,
+      'terragrunt.hcl': `terraform {\n  source = "${getGitItemName('plain')}.git//.?ref=\${lower("V1.0.0")}"\n}\n`,
     })
     expect((await laptop.exec([terragrunt ?? '', 'init'], { cwd, flags: ['--record', 'used.txt'] })).code).toBe(0)
-    expect(await readFile(join(cwd, 'used.txt'), 'utf8')).toContain(`module ${itemOf('plain')}\n`)
+    expect(await readFile(join(cwd, 'used.txt'), 'utf8')).toContain(`module ${getGitItemName('plain')}\n`)
   })
 })

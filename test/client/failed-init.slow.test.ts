@@ -5,50 +5,57 @@ import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../clients.ts'
-import { readToken } from '../fixtures/admin-client.ts'
-import type { GitRepository } from '../fixtures/git-source-fixture.ts'
-import { GitStage, itemOf, operate } from '../fixtures/git-stage.ts'
-import { type LocalMirror, startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { moduleCalls } from '../fixtures/module-client.ts'
-import { createOriginKey } from '../fixtures/origin/origin-key.ts'
-import { publishFiles } from '../fixtures/origin/sample-modules.ts'
+import { readAdminToken } from '../fixtures/admin-client.ts'
+import type { TestGitRepository } from '../fixtures/git-source-fixture.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-stage.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { formatModuleCalls } from '../fixtures/module-client.ts'
+import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import { publishModuleFiles } from '../fixtures/origin/sample-modules.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { IssuerKey, identityEntry } from '../server/access/issuer.ts'
-import { HOST } from '../server/access/two-teams.ts'
-import { signIn } from '../server/ui/console-client.ts'
-import { commandOf, Laptop, LOCK_FILE, type Run, type RunOptions, requireProviders } from './laptop.ts'
+import { createIdentityConfig, TestJwtSigningKey } from '../server/access/issuer.ts'
+import { SHARED_REGISTRY_HOST } from '../server/access/two-teams.ts'
+import { signInToConsole } from '../server/ui/console-client.ts'
+import {
+  formatRequiredProviders,
+  getClientCommandName,
+  type LaptopRunOptions,
+  type LaptopRunResult,
+  LOCK_FILE,
+  TestLaptop,
+} from './laptop.ts'
 
 const clients = findClients()
 const [first] = clients
 const [terragrunt] = findPrograms('terragrunt')
-const NET = `${HOST}/acme/net/aws`
-const WIDGET = `${HOST}/acme/widget`
+const NET = `${SHARED_REGISTRY_HOST}/acme/net/aws`
+const WIDGET = `${SHARED_REGISTRY_HOST}/acme/widget`
 const OTHER_PLATFORM = 'windows_amd64'
-const init = [first ? commandOf(first) : '', 'init']
-const providers = (versions: Record<string, string>) => ({ 'main.tf': requireProviders(versions) })
+const init = [first ? getClientCommandName(first) : '', 'init']
+const providers = (versions: Record<string, string>) => ({ 'main.tf': formatRequiredProviders(versions) })
 const lockFile = (version: string, hash = `zh:${'0'.repeat(64)}`) => ({
   [LOCK_FILE]: `provider "${WIDGET}" {\n  version = "${version}"\n  hashes = ["${hash}"]\n}\n`,
 })
 
 /** What `exec` itself has printed. */
-function ownOutput({ stderr }: Run): string {
+function ownOutput({ stderr }: LaptopRunResult): string {
   return (stderr.match(/(?<=^terramirror: ).*/gm) ?? []).join('\n')
 }
 
 describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed init', () => {
   const opened = new AsyncDisposableStack()
-  let stage: GitStage
-  let key: IssuerKey
-  let online: LocalMirror
-  let sealed: LocalMirror
-  let repository: GitRepository
+  let stage: GitTestbed
+  let key: TestJwtSigningKey
+  let online: InProcessTestMirror
+  let sealed: InProcessTestMirror
+  let repository: TestGitRepository
   let foreignHash: string
 
   const start = async (config: object) => {
     const auth = {
       identities: [
-        identityEntry(stage.origin, {
+        createIdentityConfig(stage.origin, {
           policy: undefined,
           keys: `${stage.directory.path}/keys.json`,
           address: undefined,
@@ -61,27 +68,27 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
 
   async function transfer(to: TestMirror, ...warm: string[]): Promise<void> {
     const file = `${stage.newPath()}.tar`
-    expect(await operate(online, 'warm', ...warm)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(online, 'warm', ...warm)).toMatchObject({ code: 0 })
     expect(
-      await operate(online, 'export', file, ...(warm.includes('--pin') ? ['--pins', 'wanted'] : [])),
+      await runAdminCommand(online, 'export', file, ...(warm.includes('--pin') ? ['--pins', 'wanted'] : [])),
     ).toMatchObject({ code: 0 })
-    expect(await operate(to, 'import', file)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(to, 'import', file)).toMatchObject({ code: 0 })
   }
 
   /** A CI job of the repository `acme/shop`, unless the claims say otherwise. */
-  async function openJob(mirror: TestMirror, claims: object = {}, client = first): Promise<Laptop> {
-    const laptop = await Laptop.create(client)
+  async function openJob(mirror: TestMirror, claims: object = {}, client = first): Promise<TestLaptop> {
+    const laptop = await TestLaptop.create(client)
     await laptop.useMirror(mirror, key.jwt(claims))
     return laptop
   }
 
-  async function run(laptop: Laptop, files: Record<string, string>, command = init, options?: RunOptions) {
+  async function run(laptop: TestLaptop, files: Record<string, string>, command = init, options?: LaptopRunOptions) {
     return await laptop.exec(command, { cwd: await laptop.project(files), ...options })
   }
 
   beforeAll(async () => {
-    stage = opened.use(await GitStage.open())
-    key = new IssuerKey()
+    stage = opened.use(await GitTestbed.open())
+    key = new TestJwtSigningKey()
     await writeFile(join(stage.directory.path, 'keys.json'), JSON.stringify(key.keySet))
     const { origin } = stage
     const signedAt = new Date(Date.now() - 30 * 86_400_000)
@@ -92,18 +99,19 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     await origin.publish({ provider: 'acme/young', version: '2.0.0', platforms })
     for (const name of ['secret', 'flaky', 'gadget', 'stuck'])
       await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms, signedAt })
-    await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginKey()] })
+    await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginSigningKey()] })
     origin.fault({ provider: 'acme/flaky' }, { drop: true })
     origin.fault({ provider: 'acme/stuck', kind: 'archive' }, { status: 503 })
-    publishFiles(origin, 'acme/net/aws', '1.0.0', providers({ widget: '>= 1.2.0' }))
-    for (const version of ['1.1.0', '2.0.0']) publishFiles(origin, 'acme/net/aws', version, { 'main.tf': '# net' })
+    publishModuleFiles(origin, 'acme/net/aws', '1.0.0', providers({ widget: '>= 1.2.0' }))
+    for (const version of ['1.1.0', '2.0.0'])
+      publishModuleFiles(origin, 'acme/net/aws', version, { 'main.tf': '# net' })
     repository = await stage.publish('plain')
     online = await start({
       upstream: { retries: 0 },
       policy: {
-        providers: { exclude: [`${HOST}/acme/secret`] },
+        providers: { exclude: [`${SHARED_REGISTRY_HOST}/acme/secret`] },
         versions: { [WIDGET]: '!= 1.2.0', [NET]: '!= 1.1.0' },
-        minimumAgeFor: { [`${HOST}/acme/young`]: '3d' },
+        minimumAgeFor: { [`${SHARED_REGISTRY_HOST}/acme/young`]: '3d' },
       },
     })
     sealed = await start({ mode: 'sealed' })
@@ -120,7 +128,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       readonly isSealed?: true
       readonly files?: () => Record<string, string>
       readonly claims?: object
-      readonly env?: RunOptions['env']
+      readonly env?: LaptopRunOptions['env']
       readonly says: RegExp
       /** Undefined if no request reaches the mirror. */
       readonly code?: string
@@ -161,7 +169,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       {
         name: 'sealed mirror without the module',
         isSealed: true,
-        files: () => ({ 'main.tf': moduleCalls({ net: { source: NET, version: '~> 2.0' } }) }),
+        files: () => ({ 'main.tf': formatModuleCalls({ net: { source: NET, version: '~> 2.0' } }) }),
         says: /acme\/net\/aws ~> 2\.0 is not on this sealed mirror\. Check its name, or ask/,
         code: 'NOT_CACHED',
       },
@@ -170,7 +178,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
         isSealed: true,
         files: () => ({
           'main.tf': `module "child" { source = "./child" }`,
-          'child/main.tf': `terraform {\n  required_providers {\n    typo = { source = "${HOST}/acme/typo" }\n  }\n}\n`,
+          'child/main.tf': `terraform {\n  required_providers {\n    typo = { source = "${SHARED_REGISTRY_HOST}/acme/typo" }\n  }\n}\n`,
         }),
         says: /acme\/typo \(any release\) is not on this sealed mirror.*\n +required by child\/main\.tf:3/,
         code: 'NOT_CACHED',
@@ -225,7 +233,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
         expect(ownOutput(failed)).toMatch(says)
         expect(failed.stdout).not.toContain('terramirror')
         if (code === undefined) return
-        const { open } = await signIn(mirror, await readToken(mirror))
+        const { open } = await signInToConsole(mirror, await readAdminToken(mirror))
         expect((await open(`search?q=${project}`)).text).toMatch(new RegExp(`Rejected requests.*${project}.*${code}`))
       },
     )
@@ -242,8 +250,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     "$name: the explanation uses child modules' constraints, and ignores the lock file with -upgrade",
     async (client) => {
       await using job = await openJob(online, {}, client)
-      const main = requireProviders({ widget: '< 1.3.0' }) + moduleCalls({ net: { source: NET, version: '1.0.0' } })
-      const failed = await run(job, { 'main.tf': main, ...lockFile('1.0.0') }, [commandOf(client), 'init', '-upgrade'])
+      const main =
+        formatRequiredProviders({ widget: '< 1.3.0' }) + formatModuleCalls({ net: { source: NET, version: '1.0.0' } })
+      const failed = await run(job, { 'main.tf': main, ...lockFile('1.0.0') }, [
+        getClientCommandName(client),
+        'init',
+        '-upgrade',
+      ])
       expect(ownOutput(failed)).toMatch(
         /widget 1\.2\.0 is banned.*\n +required by main\.tf:3, \.terraform\/modules\/net\/main\.tf:3/,
       )
@@ -252,7 +265,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
 
   test('a failed get is explained too, even inside a script', async () => {
     await using job = await openJob(online)
-    const files = { 'main.tf': moduleCalls({ net: { source: NET, version: '~> 1.1' } }) }
+    const files = { 'main.tf': formatModuleCalls({ net: { source: NET, version: '~> 1.1' } }) }
     const failed = await run(job, files, ['sh', '-c', `${init[0]} get || exit 7`])
     expect(failed.code).toBe(7)
     expect(ownOutput(failed)).toMatch(/net\/aws 1\.1\.0 is banned .* offers 1\.0\.0 and 2\.0\.0/)
@@ -262,13 +275,18 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     'Terragrunt units that miss the same version get one explanation, and so does a tfr source',
     async () => {
       await using job = await openJob(online)
-      const unit = requireProviders({ widget: '1.2.0' })
+      const unit = formatRequiredProviders({ widget: '1.2.0' })
       const files = {
         ...{ 'a/terragrunt.hcl': '', 'a/main.tf': unit, 'b/terragrunt.hcl': '', 'b/main.tf': unit },
         'c/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/net/aws?version=1.1.0"\n}\n',
       }
       const PATH = `${dirname(terragrunt ?? '')}:${job.env.PATH}`
-      const env = { PATH, TG_TF_PATH: init[0], TG_TF_DEFAULT_REGISTRY_HOST: HOST, TG_NON_INTERACTIVE: 'true' }
+      const env = {
+        PATH,
+        TG_TF_PATH: init[0],
+        TG_TF_DEFAULT_REGISTRY_HOST: SHARED_REGISTRY_HOST,
+        TG_NON_INTERACTIVE: 'true',
+      }
       const failed = await run(job, files, ['terragrunt', 'run', '--all', 'init'], { env })
       expect(
         ownOutput(failed)
@@ -283,25 +301,25 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     async () => {
       const mirror = await start({ mode: 'sealed' })
       await using job = await openJob(mirror)
-      const files = { 'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('plain')}.git?ref=v9.0.0"\n}\n` }
-      await transfer(mirror, '--module', itemOf('plain'))
+      const files = { 'a/terragrunt.hcl': `terraform {\n  source = "${getGitItemName('plain')}.git?ref=v9.0.0"\n}\n` }
+      await transfer(mirror, '--module', getGitItemName('plain'))
       const env = { PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`, TG_TF_PATH: init[0] ?? '' }
       const failed = await run(job, files, ['terragrunt', 'run', '--all', 'init'], { env })
       expect(ownOutput(failed)).toMatch(/has no ref v9\.0\.0.*\n.*required by a\/terragrunt\.hcl:\d/)
-      expect((await operate(mirror, 'wanted')).stdout).toBe(`module ${itemOf('plain')} v9.0.0\n`)
+      expect((await runAdminCommand(mirror, 'wanted')).stdout).toBe(`module ${getGitItemName('plain')} v9.0.0\n`)
     },
   )
 
   test('a missing git ref that cannot go on the wanted list is still named', async () => {
     const mirror = await start({ mode: 'sealed' })
     await using job = await openJob(mirror)
-    await transfer(mirror, '--module', itemOf('plain'))
-    const files = { 'main.tf': `module "a" { source = "${itemOf('plain')}.git?ref=fix/%2312" }` }
+    await transfer(mirror, '--module', getGitItemName('plain'))
+    const files = { 'main.tf': `module "a" { source = "${getGitItemName('plain')}.git?ref=fix/%2312" }` }
     expect(ownOutput(await run(job, files, init))).toMatch(/cannot check the ref fix\/#12.*\n.*required by main\.tf:1/)
   })
 
   test('the built-in mirror explains a version that does not exist', async () => {
-    await using laptop = await Laptop.create(first)
+    await using laptop = await TestLaptop.create(first)
     await laptop.configureBuiltIn(stage.origin)
     expect(ownOutput(await run(laptop, providers({ widget: '9.0.0' })))).toContain(
       'widget 9.0.0 is not listed by its registry; this mirror offers 1.2.0, 1.3.0, and 2 more.',
@@ -333,7 +351,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     ['fails for a syntax error', { ...providers({ widget: '1.2.0' }), 'b.tf': 'resource {' }, 1],
     [
       'fails for a repository that bypasses the mirror',
-      { 'main.tf': moduleCalls({ own: { source: `git::https://${HOST}/git/own/net.git?ref=v1.0.0` } }) },
+      {
+        'main.tf': formatModuleCalls({
+          own: { source: `git::https://${SHARED_REGISTRY_HOST}/git/own/net.git?ref=v1.0.0` },
+        }),
+      },
       1,
     ],
     ['fails for an outdated lock file', { ...providers({ widget: '1.0.0' }), ...lockFile('9.0.0') }, 1],
@@ -348,8 +370,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
 
   test('constraints that contradict each other are not blamed on the mirror', async () => {
     await using job = await openJob(sealed)
-    const main = requireProviders({ widget: '1.0.0' }) + moduleCalls({ child: { source: './child' } })
-    const failed = await run(job, { 'main.tf': main, 'child/main.tf': requireProviders({ widget: '>= 1.1' }) })
+    const main = formatRequiredProviders({ widget: '1.0.0' }) + formatModuleCalls({ child: { source: './child' } })
+    const failed = await run(job, { 'main.tf': main, 'child/main.tf': formatRequiredProviders({ widget: '>= 1.1' }) })
     expect(ownOutput(failed)).toMatch(
       /can satisfy all of its constraints: 1\.0\.0, >= 1\.1\.0\. The mirror is not the cause/,
     )
@@ -357,12 +379,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
 
   async function expectOneTransferSuffices(
     mirror: TestMirror,
-    job: Laptop,
-    attempt: () => Promise<Run>,
+    job: TestLaptop,
+    attempt: () => Promise<LaptopRunResult>,
     lines: string[],
   ) {
     expect(await attempt()).toMatchObject({ code: 1 })
-    const { stdout: list } = await operate(mirror, 'wanted')
+    const { stdout: list } = await runAdminCommand(mirror, 'wanted')
     expect(list.split('\n')).toEqual([...lines, ''])
     await job.write({ 'wanted.txt': list })
     await transfer(
@@ -374,7 +396,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       '--platform',
       CURRENT_PLATFORM,
     )
-    expect((await operate(mirror, 'wanted')).stdout).toBe('')
+    expect((await runAdminCommand(mirror, 'wanted')).stdout).toBe('')
     expect(await attempt()).toMatchObject({ code: 0 })
   }
 
@@ -382,39 +404,41 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   test.each(clients.filter(({ product }) => product === 'Terraform').slice(-1))(
     '$name: one transfer of the wanted list supplies all nested modules and their providers',
     async (client) => {
-      const [old, absent, outer] = [itemOf('trip-old'), itemOf('trip-absent'), 'acme/trip/aws']
+      const [old, absent, outer] = [getGitItemName('trip-old'), getGitItemName('trip-absent'), 'acme/trip/aws']
       const growing = await stage.publish('trip-old', {
-        'a/main.tf': moduleCalls({ inner: { source: `${HOST}/${outer}//extra`, version: '~> 2.0' } }),
+        'a/main.tf': formatModuleCalls({
+          inner: { source: `${SHARED_REGISTRY_HOST}/${outer}//extra`, version: '~> 2.0' },
+        }),
       })
-      await stage.publish('trip-absent', { 'a/main.tf': requireProviders({ gadget: '1.0.0' }), 'b/main.tf': '' })
-      publishFiles(stage.origin, outer, '0.1.0', {
+      await stage.publish('trip-absent', { 'a/main.tf': formatRequiredProviders({ gadget: '1.0.0' }), 'b/main.tf': '' })
+      publishModuleFiles(stage.origin, outer, '0.1.0', {
         README: '',
-        'src/main.tf': moduleCalls({ inner: { source: `${absent}.git//a?ref=v1.0.0` } }),
+        'src/main.tf': formatModuleCalls({ inner: { source: `${absent}.git//a?ref=v1.0.0` } }),
       })
       stage.origin.publishModule({ module: outer, version: '1.0.0', location: '/files/acme-trip-aws-0.1.0.zip//src' })
-      publishFiles(stage.origin, outer, '2.0.0', {
+      publishModuleFiles(stage.origin, outer, '2.0.0', {
         'main.tf': '',
-        'extra/main.tf': requireProviders({ young: '1.0.0' }),
+        'extra/main.tf': formatRequiredProviders({ young: '1.0.0' }),
       })
       const mirror = await start({ mode: 'sealed' })
-      await transfer(mirror, old, `${HOST}/${outer}@1.0.0`, '--no-follow-modules', '--pin', 'wanted')
+      await transfer(mirror, old, `${SHARED_REGISTRY_HOST}/${outer}@1.0.0`, '--no-follow-modules', '--pin', 'wanted')
       await growing.commit({ 'new/main.tf': '' })
       await using job = await openJob(mirror, {}, client)
       const cwd = await job.project({
         ...providers({ widget: '1.0.0' }),
-        'local/main.tf': moduleCalls({ git: { source: `${old}.git//a?ref=v1.0.0` } }),
-        'calls.tf': moduleCalls({
+        'local/main.tf': formatModuleCalls({ git: { source: `${old}.git//a?ref=v1.0.0` } }),
+        'calls.tf': formatModuleCalls({
           local: { source: './local' },
-          outer: { source: `${HOST}/${outer}`, version: '1.0.0' },
+          outer: { source: `${SHARED_REGISTRY_HOST}/${outer}`, version: '1.0.0' },
           b: { source: `${absent}.git//b?ref=v1.0.0` },
           added: { source: `${old}.git//new` },
         }),
       })
-      await expectOneTransferSuffices(mirror, job, () => job.exec([commandOf(client), 'init'], { cwd }), [
+      await expectOneTransferSuffices(mirror, job, () => job.exec([getClientCommandName(client), 'init'], { cwd }), [
         `module ${absent}//a v1.0.0`,
         `module ${absent}//b v1.0.0`,
         `module ${old}//new`,
-        `module ${HOST}/${outer}//extra ~> 2.0`,
+        `module ${SHARED_REGISTRY_HOST}/${outer}//extra ~> 2.0`,
         `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`,
       ])
     },
@@ -423,31 +447,31 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   test.runIf(terragrunt)(
     "one transfer of the wanted list supplies Terragrunt units' sources and locked providers",
     async () => {
-      await stage.publish('units', { 'db/main.tf': requireProviders({ widget: '~> 1.0' }) })
-      publishFiles(stage.origin, 'acme/unit/aws', '1.0.0', {
+      await stage.publish('units', { 'db/main.tf': formatRequiredProviders({ widget: '~> 1.0' }) })
+      publishModuleFiles(stage.origin, 'acme/unit/aws', '1.0.0', {
         'main.tf': '',
-        'db/main.tf': requireProviders({ gadget: '1.0.0' }),
+        'db/main.tf': formatRequiredProviders({ gadget: '1.0.0' }),
       })
       const mirror = await start({ mode: 'sealed' })
       await using job = await openJob(mirror)
       const cwd = await job.project({
-        'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('units')}.git//db"\n}\n`,
+        'a/terragrunt.hcl': `terraform {\n  source = "${getGitItemName('units')}.git//db"\n}\n`,
         [`a/${LOCK_FILE}`]: `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
         'b/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/unit/aws//db?version=1.0.0"\n}\n',
       })
       const env = {
         PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`,
         TG_TF_PATH: init[0],
-        TG_TF_DEFAULT_REGISTRY_HOST: HOST,
+        TG_TF_DEFAULT_REGISTRY_HOST: SHARED_REGISTRY_HOST,
       }
       await expectOneTransferSuffices(
         mirror,
         job,
         () => job.exec(['terragrunt', 'run', '--all', 'init'], { cwd, env }),
         [
-          `module ${itemOf('units')}//db`,
-          `module ${HOST}/acme/unit/aws 1.0.0`,
-          `module ${HOST}/acme/unit/aws//db 1.0.0`,
+          `module ${getGitItemName('units')}//db`,
+          `module ${SHARED_REGISTRY_HOST}/acme/unit/aws 1.0.0`,
+          `module ${SHARED_REGISTRY_HOST}/acme/unit/aws//db 1.0.0`,
           `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`,
         ],
       )
@@ -457,28 +481,28 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   test("importing a sealed mirror's wanted list fixes the init, and empties the list", async () => {
     const mirror = await start({ mode: 'sealed' })
     await using job = await openJob(mirror)
-    const modules = moduleCalls({
+    const modules = formatModuleCalls({
       net: { source: NET, version: '~> 2.0' },
-      git: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
+      git: { source: `${getGitItemName('plain')}.git?ref=v1.0.0` },
     })
     const roots = [await job.project(providers({ gadget: '~> 1.0' })), await job.project({ 'main.tf': modules })]
     const roundTrip = async (failing: string[], lines: string[]) => {
       for (const cwd of failing) expect(await job.exec(init, { cwd })).toMatchObject({ code: 1 })
-      const { stdout: list } = await operate(mirror, 'wanted')
+      const { stdout: list } = await runAdminCommand(mirror, 'wanted')
       expect(list.split('\n')).toEqual([...lines, ''])
-      expect((await (await signIn(mirror, await readToken(mirror))).open('wanted')).text).toMatch(
+      expect((await (await signInToConsole(mirror, await readAdminToken(mirror))).open('wanted')).text).toMatch(
         /plain\b.* acme\/shop/,
       )
       await job.write({ 'wanted.txt': list })
       await transfer(mirror, '--from-file', join(job.home, 'wanted.txt'), '--pin', 'wanted')
       for (const cwd of failing) expect(await job.exec(init, { cwd })).toMatchObject({ code: 0 })
-      expect(await operate(mirror, 'wanted', '--json')).toMatchObject({ code: 0, stdout: '{"items":[]}\n' })
+      expect(await runAdminCommand(mirror, 'wanted', '--json')).toMatchObject({ code: 0, stdout: '{"items":[]}\n' })
     }
-    const plain = `module ${itemOf('plain')}`
+    const plain = `module ${getGitItemName('plain')}`
     await roundTrip(roots, [
       `${plain} v1.0.0`,
       `module ${NET} ~> 2.0`,
-      `${HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`,
+      `${SHARED_REGISTRY_HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`,
     ])
 
     // The mirror has the repository now, and rejects none of git's requests.

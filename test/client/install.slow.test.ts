@@ -3,32 +3,37 @@ import { chmod, chown, mkdir, readdir, readFile, symlink, utimes, writeFile } fr
 import { delimiter, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { installExecutable } from '../../src/client/install/executable.ts'
-import type { SignedArchive } from '../../src/client/install/signed-release.ts'
-import { readWantedPrograms } from '../../src/client/install/wanted-programs.ts'
-import { PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
-import { PROGRAMS } from '../../src/terraform/protocol/programs.ts'
+import type { SignedProgramArchive } from '../../src/client/install/signed-release.ts'
+import { resolveProgramsToInstall } from '../../src/client/install/wanted-programs.ts'
+import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
+import { MIRRORED_PROGRAMS } from '../../src/terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../src/terraform/protocol/versions/version-constraint.ts'
 import { findPrograms } from '../clients.ts'
-import { operate } from '../fixtures/git-stage.ts'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { runAdminCommand } from '../fixtures/git-stage.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { createOriginKey } from '../fixtures/origin/origin-key.ts'
-import { type PublishedRelease, type ReleaseSite, SITES, startReleaseSite } from '../fixtures/release-site.ts'
+import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import {
+  type ProgramReleasePaths,
+  RELEASE_SITE_PATHS,
+  startReleaseSite,
+  type TestReleaseSite,
+} from '../fixtures/release-site.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { hasPrograms, runsAsRoot } from '../prerequisites.ts'
-import { MAIN, PROGRAM } from '../programs.ts'
-import { makeZip, patch } from '../terraform/verify/zip-fixture.ts'
-import { finish, Laptop } from './laptop.ts'
+import { PROGRAM, PROGRAM_ENTRY_POINT } from '../programs.ts'
+import { makeZip, replaceAllBytes } from '../terraform/verify/zip-fixture.ts'
+import { TestLaptop, waitForProcessResult } from './laptop.ts'
 
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let site: ReleaseSite
-let mirror: LocalMirror
-let terraform: PublishedRelease
+let site: TestReleaseSite
+let mirror: InProcessTestMirror
+let terraform: ProgramReleasePaths
 
 /** A laptop that trusts the site's key, with `~/bin` first on its PATH and the command in it. */
-async function openLaptop(at: Pick<LocalMirror, 'url' | 'caPem'> | undefined) {
-  const laptop = await Laptop.create()
+async function openLaptop(at: Pick<InProcessTestMirror, 'url' | 'caPem'> | undefined) {
+  const laptop = await TestLaptop.create()
   const bin = join(laptop.home, 'bin')
   if (at !== undefined) await laptop.useMirror(at)
   Object.assign(laptop.env, site.env, {
@@ -38,7 +43,7 @@ async function openLaptop(at: Pick<LocalMirror, 'url' | 'caPem'> | undefined) {
   return Object.assign(laptop, {
     bin,
     install: (...args: string[]) => laptop.terramirror(['install', ...args]),
-    run: async (script: string) => (await finish(laptop.start(['sh', '-ec', script]))).stdout,
+    run: async (script: string) => (await waitForProcessResult(laptop.start(['sh', '-ec', script]))).stdout,
   })
 }
 
@@ -85,9 +90,11 @@ describe('install', () => {
     await laptop.configureBuiltIn(origin, { programs: site.programs })
     const links = join(laptop.home, 'npm')
     await mkdir(links)
-    await symlink(MAIN, join(links, 'terramirror'))
+    await symlink(PROGRAM_ENTRY_POINT, join(links, 'terramirror'))
     const command = [process.execPath, join(links, 'terramirror'), 'install', 'terragrunt@1']
-    const { stdout, summary } = await finish(laptop.start(command, { env: { TERRAMIRROR_COMMAND: undefined } }))
+    const { stdout, summary } = await waitForProcessResult(
+      laptop.start(command, { env: { TERRAMIRROR_COMMAND: undefined } }),
+    )
     expect(stdout).toContain(`terragrunt 1.0.6 (1) as ${links}/terragrunt, from the built-in mirror`)
     expect(summary).toContain(`warning: ${links} is not on the PATH`)
   })
@@ -95,7 +102,7 @@ describe('install', () => {
   test('a range gets the newest release that the mirror can deliver, and a warning if there may be a newer one', async () => {
     await using own = await startReleaseSite()
     const { archive } = await own.publish('terraform', '1.9.7')
-    const windows = await own.publish('terraform', '1.9.8', { platforms: ['windows_amd64', PLATFORM] })
+    const windows = await own.publish('terraform', '1.9.8', { platforms: ['windows_amd64', CURRENT_PLATFORM] })
     own.files.delete((await own.publish('terraform', '1.9.9')).sums)
     own.files.delete((await own.publish('terraform', '1.9.10')).signature)
     own.files.set((await own.publish('terraform', '1.10.0')).sums, 503)
@@ -108,17 +115,17 @@ describe('install', () => {
       const { stdout, stderr } = await laptop.install(`terraform@${range}`)
       return stderr + stdout
     }
-    const page = own.files.get(SITES.terraform) ?? 404
-    own.files.set(SITES.terraform, 503)
+    const page = own.files.get(RELEASE_SITE_PATHS.terraform) ?? 404
+    own.files.set(RELEASE_SITE_PATHS.terraform, 503)
     expect(await install('< 1.9.8')).toMatch(/newer release may be missing.*Installed terraform 1\.9\.7/s)
-    own.files.set(SITES.terraform, page)
+    own.files.set(RELEASE_SITE_PATHS.terraform, page)
     await other.restart()
     expect(await install('!= 1.9.8, < 1.10')).toMatch(/skipping .* 1\.9\.10.* 1\.9\.9.*Installed terraform 1\.9\.7/s)
     expect(await install('latest')).toMatch(/status 503.*name an exact version that the mirror has cached/s)
     await other.reload({ ...config, mode: 'sealed' }).then(() => other.restart())
     expect(await install('1.9')).toMatch(/skipping terraform 1\.9\.8.*Installed terraform 1\.9\.7/s)
     expect(await install('1.6')).toContain('offers no version')
-    expect((await operate(other, 'wanted')).stdout).toBe(`terraform ~> 1.6.0 ${PLATFORM}\n`)
+    expect((await runAdminCommand(other, 'wanted')).stdout).toBe(`terraform ~> 1.6.0 ${CURRENT_PLATFORM}\n`)
   })
 
   test('retries after a 502 or 429 from a load balancer, and after an interrupted download', async () => {
@@ -131,7 +138,7 @@ describe('install', () => {
 
   test('a 404 from a load balancer does not make a range fall back to an older release', async () => {
     await using laptop = await openLaptop(site)
-    site.faults.set(`${SITES.terraform}1.9.8/`, [404])
+    site.faults.set(`${RELEASE_SITE_PATHS.terraform}1.9.8/`, [404])
     const { code, stderr } = await laptop.install('terraform@1.9')
     expect({ code, stderr }).toEqual({ code: 1, stderr: expect.not.stringContaining('skipping') })
   })
@@ -188,7 +195,7 @@ describe('install', () => {
 })
 
 describe('verification by install', () => {
-  test.each<[string, string, RegExp, (release: PublishedRelease, version: string) => unknown]>([
+  test.each<[string, string, RegExp, (release: ProgramReleasePaths, version: string) => unknown]>([
     ['a forged archive', '3.0.1', /is not the signed file/, ({ archive }) => site.files.set(archive, Buffer.from('x'))],
     [
       'forged checksums',
@@ -200,7 +207,7 @@ describe('verification by install', () => {
       'another key',
       '3.0.3',
       /no valid signature.*no readable key has id/,
-      async (_, version) => site.publish('tofu', version, { key: await createOriginKey() }),
+      async (_, version) => site.publish('tofu', version, { key: await createOriginSigningKey() }),
     ],
     [
       'the signed files of another version',
@@ -233,7 +240,7 @@ describe('verification by install', () => {
     const child = laptop.start([...PROGRAM, 'install', 'terraform@1.9.8'])
     await expect.poll(partials, { timeout: 30_000 }).toHaveLength(1)
     child.kill('SIGKILL')
-    await finish(child)
+    await waitForProcessResult(child)
     site.stalled.clear()
     expect(await laptop.run('terraform')).toBe('terraform 1.9.7\n')
     for (const name of await partials()) await utimes(join(cache, name), 0, 0)
@@ -244,12 +251,12 @@ describe('verification by install', () => {
 
 describe('the arguments of install', () => {
   const read = async (args: string[], directory: string) =>
-    (await readWantedPrograms(args, directory)).map(
+    (await resolveProgramsToInstall(args, directory)).map(
       (each) => `${each.program.name} ${formatVersionConstraint(each.constraint)}`,
     )
 
   test("each program's version defaults to its nearest version file", async () => {
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await laptop.write({
       '.tool-versions': 'terraform 1.5.7\nterragrunt 1.0.6\n',
       'a/.tool-versions': 'terraform 1.6.0\n',
@@ -279,7 +286,7 @@ describe('the arguments of install', () => {
   test("mise's files are read in its order of precedence, and variables override them", async () => {
     onTestFinished(() => void vi.unstubAllEnvs())
     vi.stubEnv('MISE_ENV', 'ci')
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await laptop.write({ mise: 'the program, not a directory' })
     const files = ['.config/mise/conf.d/a', '.config/mise', '.mise/config', 'mise', 'mise.local', 'mise.ci']
     for (const [index, file] of files.entries()) {
@@ -293,7 +300,7 @@ describe('the arguments of install', () => {
 
   test('tfswitch files, and mise environments that are selected without MISE_ENV, are honored', async () => {
     onTestFinished(() => void vi.unstubAllEnvs())
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await laptop.write({
       '.tool-versions': 'terraform 1.5.7\nterragrunt 1.0.6\n',
       '.miserc.toml': 'env = ["ci"]\n',
@@ -321,10 +328,10 @@ describe('the arguments of install', () => {
 })
 
 test('only the executable is extracted from a zip, with .exe on Windows', async () => {
-  await using laptop = await Laptop.create()
+  await using laptop = await TestLaptop.create()
   const file = join(laptop.root, 'archive.zip')
   const install = async (os: string) => {
-    const archive = { program: PROGRAMS.tofu, filename: 'tofu.zip' } as SignedArchive
+    const archive = { program: MIRRORED_PROGRAMS.tofu, filename: 'tofu.zip' } as SignedProgramArchive
     return await installExecutable(archive, { file, directory: laptop.home, platform: { os, arch: 'amd64' } })
   }
   const zip = await makeZip([
@@ -332,7 +339,7 @@ test('only the executable is extracted from a zip, with .exe on Windows', async 
     ['docs/tofu', 'no'],
     ['tofu.exe', 'yes'],
   ])
-  await writeFile(file, patch(zip, Buffer.from('xx/escape'), Buffer.from('../escape')))
+  await writeFile(file, replaceAllBytes(zip, Buffer.from('xx/escape'), Buffer.from('../escape')))
   expect(await readFile(await install('windows'), 'utf8')).toBe('yes')
   await expect(install('linux')).rejects.toThrow('tofu.zip cannot be installed: it has no file "tofu"')
   expect([await readdir(laptop.home), await readdir(laptop.root)]).toEqual([
@@ -368,7 +375,7 @@ describe('other installers', () => {
           MISE_HTTP_RETRIES: '0',
         })
         const script = `${settings.stdout}"$0" exec terraform@1.9.8 -- terraform`
-        const result = await finish(laptop.start(['sh', '-ec', script, findPrograms('mise')[0] ?? '']))
+        const result = await waitForProcessResult(laptop.start(['sh', '-ec', script, findPrograms('mise')[0] ?? '']))
         expect(result, result.stderr).toMatchObject({ code: 0, stdout: 'terraform 1.9.8\n' })
         expect((await laptop.install('terraform@1.9')).stdout).toContain('terraform 1.9.8')
       }

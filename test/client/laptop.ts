@@ -6,14 +6,14 @@ import { delimiter, dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { stringify } from 'yaml'
 import type { Client } from '../clients.ts'
-import { PROCESS_ENV, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
+import { MIRROR_PROCESS_ENV, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import type { TestOrigin } from '../fixtures/origin/origin.ts'
 import { PROGRAM } from '../programs.ts'
 
 export const LOCK_FILE = '.terraform.lock.hcl'
 
-export interface Run {
+export interface LaptopRunResult {
   /** The exit code, or the signal that ended the process. */
   readonly code: number | string
   readonly stdout: string
@@ -22,14 +22,14 @@ export interface Run {
   readonly summary: string
 }
 
-export interface RunOptions {
+export interface LaptopRunOptions {
   readonly cwd?: string
   readonly env?: Readonly<Record<string, string | undefined>>
   readonly detached?: boolean
 }
 
 /** A user's machine with an empty home and no configuration. It reaches nothing but loopback. */
-export class Laptop implements AsyncDisposable {
+export class TestLaptop implements AsyncDisposable {
   readonly root: string
   readonly env: Record<string, string | undefined>
   #count = 0
@@ -37,7 +37,7 @@ export class Laptop implements AsyncDisposable {
   private constructor(root: string, client: Client | undefined) {
     this.root = root
     this.env = {
-      ...PROCESS_ENV,
+      ...MIRROR_PROCESS_ENV,
       PATH: [...(client ? [dirname(client.program)] : []), process.env.PATH].join(delimiter),
       HOME: this.home,
       TMPDIR: this.tmp,
@@ -53,8 +53,8 @@ export class Laptop implements AsyncDisposable {
   }
 
   /** `client` comes first on its PATH. */
-  static async create(client?: Client): Promise<Laptop> {
-    const laptop = new Laptop(await mkdtemp(join(tmpdir(), 'laptop-')), client)
+  static async create(client?: Client): Promise<TestLaptop> {
+    const laptop = new TestLaptop(await mkdtemp(join(tmpdir(), 'laptop-')), client)
     for (const directory of [laptop.home, laptop.tmp]) await mkdir(directory)
     return laptop
   }
@@ -87,9 +87,9 @@ export class Laptop implements AsyncDisposable {
     more: Record<string, unknown> = {},
   ): Promise<void> {
     const config = {
-      origins: { [HOST]: { address, caFile: 'ca.pem' } },
-      git: { [HOST]: { include: ['git/acme/*'], address } },
-      hosts: { [HOST]: { caFile: 'ca.pem' } },
+      origins: { [REGISTRY_HOST]: { address, caFile: 'ca.pem' } },
+      git: { [REGISTRY_HOST]: { include: ['git/acme/*'], address } },
+      hosts: { [REGISTRY_HOST]: { caFile: 'ca.pem' } },
       upstream: { retries: 0 },
       ...more,
     }
@@ -111,16 +111,22 @@ export class Laptop implements AsyncDisposable {
     return directory
   }
 
-  start([program = '', ...args]: readonly string[], { cwd = this.home, env, detached }: RunOptions = {}): ChildProcess {
+  start(
+    [program = '', ...args]: readonly string[],
+    { cwd = this.home, env, detached }: LaptopRunOptions = {},
+  ): ChildProcess {
     return spawn(program, args, { cwd, detached, env: { ...this.env, ...env } })
   }
 
-  terramirror(args: readonly string[], options?: RunOptions): Promise<Run> {
-    return finish(this.start([...PROGRAM, ...args], options))
+  terramirror(args: readonly string[], options?: LaptopRunOptions): Promise<LaptopRunResult> {
+    return waitForProcessResult(this.start([...PROGRAM, ...args], options))
   }
 
   /** `terramirror exec -- COMMAND…`. */
-  exec(command: readonly string[], options?: RunOptions & { flags?: readonly string[] }): Promise<Run> {
+  exec(
+    command: readonly string[],
+    options?: LaptopRunOptions & { flags?: readonly string[] },
+  ): Promise<LaptopRunResult> {
     return this.terramirror(['exec', ...(options?.flags ?? []), '--', ...command], options)
   }
 
@@ -135,7 +141,7 @@ export class Laptop implements AsyncDisposable {
   }
 }
 
-export async function finish(child: ChildProcess): Promise<Run> {
+export async function waitForProcessResult(child: ChildProcess): Promise<LaptopRunResult> {
   child.stdin?.end()
   const read = (stream: ChildProcess['stdout']) => (stream === null ? '' : text(stream))
   const [[code, signal], stdout, stderr] = await Promise.all([
@@ -148,13 +154,13 @@ export async function finish(child: ChildProcess): Promise<Run> {
 }
 
 /** `main.tf` that needs these providers of `acme`, each with a version constraint. */
-export function requireProviders(versions: Readonly<Record<string, string>>): string {
+export function formatRequiredProviders(versions: Readonly<Record<string, string>>): string {
   const lines = Object.entries(versions).map(
-    ([name, version]) => `    ${name} = { source = "${HOST}/acme/${name}", version = "${version}" }\n`,
+    ([name, version]) => `    ${name} = { source = "${REGISTRY_HOST}/acme/${name}", version = "${version}" }\n`,
   )
   return `terraform {\n  required_providers {\n${lines.join('')}  }\n}\n`
 }
 
-export function commandOf({ product }: Client): string {
+export function getClientCommandName({ product }: Client): string {
   return product === 'OpenTofu' ? 'tofu' : 'terraform'
 }

@@ -2,7 +2,12 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { createEntry, offerEntries, openLockFile, PENDING } from '../../src/client/prepare/lock-entries.ts'
+import {
+  createLockFileEntry,
+  openLockFile,
+  PENDING_HASH_MARKER,
+  writePendingLockEntries,
+} from '../../src/client/prepare/lock-entries.ts'
 import { formatLockFile } from '../../src/terraform/hcl/lock-file-format.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
@@ -13,7 +18,7 @@ afterAll(() => rm(directory, { recursive: true }))
 /** From `NAME VERSION HASH…`. */
 function entryOf(text: string) {
   const [name, version, ...hashes] = text.split(' ')
-  return { ...createEntry(parseProviderAddressText(`example.com/acme/${name}`), version as Version), hashes }
+  return { ...createLockFileEntry(parseProviderAddressText(`example.com/acme/${name}`), version as Version), hashes }
 }
 
 const fileOf = (...entries: string[]): string => formatLockFile(entries.map(entryOf), 'terraform')
@@ -33,13 +38,13 @@ test.each([
   {
     client: 'copies the entry without installing the provider',
     before: COMMENTED,
-    written: fileOf(`b 2.0.0 h1:two ${PENDING}`, 'c 3.0.0 h1:three'),
+    written: fileOf(`b 2.0.0 h1:two ${PENDING_HASH_MARKER}`, 'c 3.0.0 h1:three'),
     after: fileOf('c 3.0.0 h1:three'),
   },
 ])('the lock file is the same as without exec if the client $client', async ({ client, before, written, after }) => {
   const path = join(directory, client)
   if (before !== undefined) await writeFile(path, before)
-  const revertEntries = await offerEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
+  const revertEntries = await writePendingLockEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
   expect(await readFile(path, 'utf8')).toContain('h1:two')
   if (written !== undefined) await writeFile(path, written)
   expect(await revertEntries(false)).toBe(true)

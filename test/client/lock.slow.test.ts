@@ -4,14 +4,14 @@ import { buffer } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { ZipFile } from 'yazl'
 import { findClients } from '../clients.ts'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import type { Release } from '../fixtures/origin/release.ts'
-import { startProxy } from '../fixtures/proxy-fixture.ts'
-import { hostConfig } from '../fixtures/terraform-cli.ts'
+import type { TestProviderRelease } from '../fixtures/origin/release.ts'
+import { startForwardProxy } from '../fixtures/proxy-fixture.ts'
+import { formatHostBlock } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { finish, Laptop, LOCK_FILE } from './laptop.ts'
+import { LOCK_FILE, TestLaptop, waitForProcessResult } from './laptop.ts'
 
 const TOFU_HOST = 'registry.opentofu.org'
 const PRIVATE_HOST = 'private-tf.example.test'
@@ -19,9 +19,9 @@ const PLATFORMS = ['linux_amd64', 'darwin_arm64']
 const FORGED_H1 = `h1:${'A'.repeat(43)}=`
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
-let laptop: Laptop
-let widget: Release
+let mirror: InProcessTestMirror
+let laptop: TestLaptop
+let widget: TestProviderRelease
 
 const h1 = (platform: string, release = widget): string => release.package(platform).h1 ?? ''
 const zh = (platform: string): string => `zh:${widget.package(platform).sha256}`
@@ -31,13 +31,13 @@ const lock = (cwd: string, ...args: string[]) =>
 
 function entry(name: string, hashes: readonly string[], more = ''): string {
   const list = hashes.length === 0 ? '' : `  hashes = ${JSON.stringify(hashes)}\n`
-  return `provider "${name.includes('/') ? name : `${HOST}/acme/${name}`}" {\n  version = "1.0.0"\n${more}${list}}\n`
+  return `provider "${name.includes('/') ? name : `${REGISTRY_HOST}/acme/${name}`}" {\n  version = "1.0.0"\n${more}${list}}\n`
 }
 
 beforeAll(async () => {
   origin = opened.use(
     await startOrigin({
-      hosts: [HOST, TOFU_HOST, PRIVATE_HOST, 'cdn.example.test'],
+      hosts: [REGISTRY_HOST, TOFU_HOST, PRIVATE_HOST, 'cdn.example.test'],
       tokens: { [PRIVATE_HOST]: 'for-the-origin' },
     }),
   )
@@ -56,7 +56,7 @@ beforeAll(async () => {
   await origin.publish({ provider: `${TOFU_HOST}/acme/unsigned`, version, key: null })
   await origin.publish({ provider: 'acme/old', version, platforms: ['linux_amd64'] })
   mirror = opened.use(await startMirror({ origin }))
-  laptop = opened.use(await Laptop.create())
+  laptop = opened.use(await TestLaptop.create())
   await laptop.useMirror(mirror)
 })
 afterAll(() => opened.disposeAsync())
@@ -67,10 +67,14 @@ describe('lock', () => {
     async (client) => {
       const isTofu = client.product === 'OpenTofu'
       const unsigned = `${TOFU_HOST}/acme/unsigned`
-      const sources = [`${HOST}/acme/widget-pro`, `${HOST}/acme-labs/crlf`, ...(isTofu ? [unsigned] : [])]
+      const sources = [
+        `${REGISTRY_HOST}/acme/widget-pro`,
+        `${REGISTRY_HOST}/acme-labs/crlf`,
+        ...(isTofu ? [unsigned] : []),
+      ]
       const required = sources.map((source, index) => `p${index} = { source = "${source}" }\n`).join('')
       const files = {
-        'main.tf': `terraform {\nrequired_providers {\n${required}widget = { source = "${HOST}/acme/widget", version = "~> 1.0" }\n}\n}\n`,
+        'main.tf': `terraform {\nrequired_providers {\n${required}widget = { source = "${REGISTRY_HOST}/acme/widget", version = "~> 1.0" }\n}\n}\n`,
         [LOCK_FILE]: [
           '# A comment.\n',
           ...sources.map((source) => entry(source, [])),
@@ -78,14 +82,17 @@ describe('lock', () => {
         ].join('\r\n'),
       }
       const [ours, theirs] = [await laptop.project(files), await laptop.project(files)]
-      const rc = [HOST, TOFU_HOST].map((host) => hostConfig(host, origin.services(host))).join('')
+      const rc = [REGISTRY_HOST, TOFU_HOST].map((host) => formatHostBlock(host, origin.services(host))).join('')
       await laptop.write({ 'origin.tfrc': rc, 'origin.pem': origin.caPem })
       const env = {
         TF_CLI_CONFIG_FILE: join(laptop.home, 'origin.tfrc'),
         SSL_CERT_FILE: join(laptop.home, 'origin.pem'),
       }
       const command = [client.program, 'providers', 'lock', ...PLATFORMS.map((each) => `-platform=${each}`)]
-      expect(await finish(laptop.start(command, { cwd: theirs, env }))).toMatchObject({ code: 0, stderr: '' })
+      expect(await waitForProcessResult(laptop.start(command, { cwd: theirs, env }))).toMatchObject({
+        code: 0,
+        stderr: '',
+      })
       expect(await lock(ours)).toMatchObject({ code: 0 })
       expect(await read(ours)).toBe(await read(theirs))
     },
@@ -192,9 +199,9 @@ describe('lock', () => {
   test('gives the built-in mirror the token of a private registry, and names its variable if it is missing', async () => {
     const provider = `${PRIVATE_HOST}/acme/secret`
     const release = await origin.publish({ provider, version: '1.0.0' })
-    await using own = await Laptop.create()
+    await using own = await TestLaptop.create()
     await own.write({ 'origin.pem': origin.caPem })
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     Object.assign(own.env, {
       https_proxy: `http://127.0.0.1:${proxy.port}`,
       NODE_EXTRA_CA_CERTS: join(own.home, 'origin.pem'),
@@ -207,14 +214,14 @@ describe('lock', () => {
     const credentials = { [PRIVATE_HOST]: { token: 'for-the-origin' } }
     await own.write({ '.terraform.d/credentials.tfrc.json': JSON.stringify({ credentials }) })
     expect(await own.terramirror(args, { cwd })).toMatchObject({ code: 0 })
-    await own.write({ '.terraformrc': hostConfig(PRIVATE_HOST, origin.services(HOST)) })
+    await own.write({ '.terraformrc': formatHostBlock(PRIVATE_HOST, origin.services(REGISTRY_HOST)) })
     expect((await own.terramirror(args, { cwd })).summary).toContain(`set ${Object.keys(env)}`)
   })
 
   test("warns if it queries a public registry that the user's host block replaces", async () => {
-    await using own = await Laptop.create()
-    await using proxy = await startProxy(origin.port)
-    await own.write({ '.terraformrc': hostConfig('registry.terraform.io', origin.services(HOST)) })
+    await using own = await TestLaptop.create()
+    await using proxy = await startForwardProxy(origin.port)
+    await own.write({ '.terraformrc': formatHostBlock('registry.terraform.io', origin.services(REGISTRY_HOST)) })
     const cwd = await own.project({ [LOCK_FILE]: entry('registry.terraform.io/acme/secret', []) })
     const run = await own.terramirror(['lock'], { cwd, env: { https_proxy: `http://127.0.0.1:${proxy.port}` } })
     expect(run.stderr.match(/bypasses your host block/g)).toHaveLength(1)

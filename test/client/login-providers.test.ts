@@ -9,15 +9,15 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
-import { findDefaultUrl } from '../../src/client/login/default-mirror.ts'
+import { findDefaultMirrorUrl } from '../../src/client/login/default-mirror.ts'
 import { logIn, logOut } from '../../src/client/login/login.ts'
-import { keepRenewed } from '../../src/client/login/renewal.ts'
+import { createLoginTokenGetter } from '../../src/client/login/renewal.ts'
 import { LoginFile, type StoredLogin } from '../../src/client/login/stored-login.ts'
 import { openMirror } from '../../src/client/open-mirror.ts'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { sharedAuthority } from '../fixtures/tls-fixture.ts'
+import { getProcessWideTestCa } from '../fixtures/tls-fixture.ts'
 import { PROGRAM } from '../programs.ts'
 
 /** Quirks of OIDC providers that cannot run here, from their documentation and from public bug reports. */
@@ -30,7 +30,7 @@ const V1_ISSUER = 'https://sts.example.test/tenant/'
 const opened = new AsyncDisposableStack()
 const keys = await generateKeyPair('ES256')
 let quirks: Partial<Record<'discovery' | 'device' | 'token' | 'revoke', Quirk>>
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 let issuer: string
 let anonymous: string | undefined
 let strictAccess: boolean
@@ -76,11 +76,11 @@ const signIn = (notify = (_: string) => {}) =>
 async function renew(login: StoredLogin): Promise<string> {
   const expired = { ...login, renewAt: 0, expiresAt: 0 }
   await new LoginFile(new URL(mirror.url)).write(expired)
-  return await keepRenewed(new URL(mirror.url), expired)()
+  return await createLoginTokenGetter(new URL(mirror.url), expired)()
 }
 
 beforeAll(async () => {
-  const ca = await sharedAuthority()
+  const ca = await getProcessWideTestCa()
   const server = createServer(await ca.issue(['localhost']), async (request, response) => {
     const body = await respond(request.url, Object.fromEntries(new URLSearchParams(await text(request))))
     response
@@ -138,14 +138,14 @@ test.each<[string, Quirk]>([
 test('a renewal whose response is lost is retried immediately', async () => {
   const login = await signIn()
   quirks.token = vi.fn(() => ({})).mockReturnValueOnce({ error: 'bad_gateway', status: 502 })
-  expect(await keepRenewed(new URL(mirror.url), login)(login.token)).not.toBe(login.token)
+  expect(await createLoginTokenGetter(new URL(mirror.url), login)(login.token)).not.toBe(login.token)
 })
 
 test('after a failed renewal, other commands use the valid token without waiting for the provider', async () => {
   const login = { ...(await signIn()), renewAt: 0 }
   await writeFile(login.file, JSON.stringify(login))
   quirks.discovery = vi.fn(() => ({ issuer: undefined }))
-  const tokens = await Promise.all([1, 2, 3].map(() => keepRenewed(new URL(mirror.url), login)()))
+  const tokens = await Promise.all([1, 2, 3].map(() => createLoginTokenGetter(new URL(mirror.url), login)()))
   expect(tokens).toEqual(Array(3).fill(login.token))
   await using _idle = await new LoginFile(new URL(mirror.url)).lock()
   expect(quirks.discovery).toHaveBeenCalledOnce()
@@ -318,10 +318,10 @@ test('the log names a missing claim that leaves a person with a later identity',
 test('a running command switches to a new login only if it is for the same account', async () => {
   const expired = { ...(await signIn()), renewAt: 0, expiresAt: 0 }
   const { token } = await signIn()
-  expect(await keepRenewed(new URL(mirror.url), expired)()).toBe(token)
+  expect(await createLoginTokenGetter(new URL(mirror.url), expired)()).toBe(token)
   quirks.token = async () => ({ id_token: await sign({ sub: 'bob' }) })
   await signIn()
-  await expect(keepRenewed(new URL(mirror.url), expired)()).rejects.toThrow('another account')
+  await expect(createLoginTokenGetter(new URL(mirror.url), expired)()).rejects.toThrow('another account')
 })
 
 /** Runs a command as the user who signs in, and returns its notices and errors. */
@@ -548,7 +548,7 @@ test('logout makes the previous login the default, and warns that the provider m
   quirks.discovery = () => ({ revocation_endpoint: `${issuer}/revoke` })
   const warn = vi.fn()
   await logOut(other, warn)
-  expect(findDefaultUrl()).toBe(mirror.url)
+  expect(findDefaultMirrorUrl()).toBe(mirror.url)
   expect(warn).toHaveBeenCalledWith(expect.stringContaining(`terramirror login ${mirror.url}`))
 })
 

@@ -4,22 +4,22 @@ import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import Provider from 'oidc-provider'
 import { Agent, fetch } from 'undici'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
 
-export const CLIENT_ID = 'terramirror'
+export const OIDC_CLIENT_ID = 'terramirror'
 /** Access tokens for this resource are JWTs. All others are opaque. */
-export const RESOURCE = 'https://mirror.example.test/'
+export const OIDC_RESOURCE_URL = 'https://mirror.example.test/'
 
-export const DESKTOP_CLIENT = { id: 'desktop', secret: 'known-to-everyone' }
+export const OIDC_DESKTOP_CLIENT = { id: 'desktop', secret: 'known-to-everyone' }
 
-export type TestProvider = Awaited<ReturnType<typeof startProvider>>
+export type TestOidcProvider = Awaited<ReturnType<typeof startOidcProvider>>
 
 /**
  * A real OIDC provider that signs in `state.user` without a prompt. It rotates refresh tokens, and ends a login if one
  * is reused. The next requests get the statuses in `state.failures`.
  */
-export async function startProvider(redirectPort: number) {
-  const ca = await createTestAuthority()
+export async function startOidcProvider(redirectPort: number) {
+  const ca = await createTestCa()
   const server = createServer(await ca.issue(['localhost'])).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
@@ -30,15 +30,15 @@ export async function startProvider(redirectPort: number) {
     jwks: { keys: [privateKey.export({ format: 'jwk' })] },
     clients: [
       {
-        client_id: CLIENT_ID,
+        client_id: OIDC_CLIENT_ID,
         application_type: 'native',
         token_endpoint_auth_method: 'none',
         redirect_uris: [`http://localhost:${redirectPort}/login`],
         grant_types: ['authorization_code', 'refresh_token', 'urn:ietf:params:oauth:grant-type:device_code'],
       },
       {
-        client_id: DESKTOP_CLIENT.id,
-        client_secret: DESKTOP_CLIENT.secret,
+        client_id: OIDC_DESKTOP_CLIENT.id,
+        client_secret: OIDC_DESKTOP_CLIENT.secret,
         application_type: 'native',
         token_endpoint_auth_method: 'client_secret_post',
         redirect_uris: [`http://localhost:${redirectPort}/login`],
@@ -67,7 +67,7 @@ export async function startProvider(redirectPort: number) {
       return await provider.interactionFinished(request, response, { error: 'access_denied' })
     const { params } = await provider.interactionDetails(request, response)
     const grant = new provider.Grant({ accountId, clientId: params.client_id })
-    grant.addResourceScope(RESOURCE, 'mirror')
+    grant.addResourceScope(OIDC_RESOURCE_URL, 'mirror')
     grant.addOIDCScope('openid offline_access')
     await provider.interactionFinished(request, response, {
       login: { accountId },

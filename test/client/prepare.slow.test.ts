@@ -20,19 +20,19 @@ import type { AddressInfo } from 'node:net'
 import { dirname, join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
-import { isClientBinary } from '../../src/client/prepare/client-binary.ts'
-import type { Manifest } from '../../src/client/prepare/provider-store.ts'
-import { hash1 } from '../../src/terraform/verify/package-h1.ts'
+import { isTerraformOrTofuBinary } from '../../src/client/prepare/client-binary.ts'
+import type { UnpackedProviderManifest } from '../../src/client/prepare/provider-store.ts'
+import { computeH1Hash } from '../../src/terraform/verify/package-h1.ts'
 import { findClients, findPrograms, sampleClients } from '../clients.ts'
-import { operate } from '../fixtures/git-stage.ts'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
+import { runAdminCommand } from '../fixtures/git-stage.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import type { Release } from '../fixtures/origin/release.ts'
+import type { TestProviderRelease } from '../fixtures/origin/release.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires, runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
-import { commandOf, finish, Laptop, LOCK_FILE, requireProviders } from './laptop.ts'
+import { formatRequiredProviders, getClientCommandName, LOCK_FILE, TestLaptop, waitForProcessResult } from './laptop.ts'
 
 const clients = findClients()
 const [first] = clients
@@ -44,8 +44,8 @@ const [realProvider] = globSync(
 const OTHER_PLATFORM = 'darwin_arm64'
 
 let origin: TestOrigin
-let mirror: LocalMirror
-const releases = new Map<string, Release>()
+let mirror: InProcessTestMirror
+const releases = new Map<string, TestProviderRelease>()
 
 interface Hashes {
   /** The platform whose `h1:` is recorded. */
@@ -61,14 +61,14 @@ function entry(release: string, { h1 = CURRENT_PLATFORM, zh = true, constraints 
   const signed = zh ? (sums.toString().match(/^\w{64}/gm) ?? []).map((digest) => `zh:${digest}`) : []
   const hashes = [packages.find(({ platform }) => platform === h1)?.h1, ...signed.sort()]
   const lines = hashes.map((hash) => `    "${hash}",\n`).join('')
-  return `\nprovider "${HOST}/acme/${name}" {\n  version     = "${version}"\n  constraints = "${constraints}"\n  hashes = [\n${lines}  ]\n}\n`
+  return `\nprovider "${REGISTRY_HOST}/acme/${name}" {\n  version     = "${version}"\n  constraints = "${constraints}"\n  hashes = [\n${lines}  ]\n}\n`
 }
 
 const both = (hashes?: Hashes): string =>
   `# A comment.\n${entry('gadget 1.0.0', hashes)}${entry('widget 1.0.0', hashes)}`
 const withoutHashes = (): string => both().replaceAll(/ {2}hashes = \[.*?\]\n/gs, '')
-const MAIN = requireProviders({ gadget: '>= 1.0.0', widget: '>= 1.0.0' })
-const PINNED = requireProviders({ gadget: '1.0.0', widget: '1.0.0' })
+const MAIN = formatRequiredProviders({ gadget: '>= 1.0.0', widget: '>= 1.0.0' })
+const PINNED = formatRequiredProviders({ gadget: '1.0.0', widget: '1.0.0' })
 
 /** The lock file, and every installed file with its content. Links are listed as such. */
 async function describeResult(directory: string): Promise<Record<string, string>> {
@@ -87,7 +87,7 @@ function programOf(directory: string, name = 'widget'): string {
 }
 
 describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
-  const init = [first ? commandOf(first) : '', 'init']
+  const init = [first ? getClientCommandName(first) : '', 'init']
 
   beforeAll(async () => {
     origin = await startOrigin()
@@ -104,7 +104,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       const [name, version = ''] = release.split(' ')
       releases.set(release, await origin.publish({ provider: `acme/${name}`, version }))
     }
-    const versions = { [`${HOST}/acme/blocked`]: '>= 2.0.0', [`${HOST}/acme/capped`]: '< 2.0.0' }
+    const versions = { [`${REGISTRY_HOST}/acme/blocked`]: '>= 2.0.0', [`${REGISTRY_HOST}/acme/capped`]: '< 2.0.0' }
     mirror = await startMirror({ origin, config: { policy: { versions } } })
   })
   afterAll(async () => {
@@ -112,8 +112,8 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     await origin?.[Symbol.asyncDispose]()
   })
 
-  async function openLaptop(client = first): Promise<Laptop> {
-    const laptop = await Laptop.create(client)
+  async function openLaptop(client = first): Promise<TestLaptop> {
+    const laptop = await TestLaptop.create(client)
     await laptop.useMirror(mirror)
     return laptop
   }
@@ -131,7 +131,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     { name: 'a complete lock file', lock: () => both(), prepared: 2 },
     {
       name: 'no lock file, and a newest version that the policy denies',
-      main: requireProviders({ capped: '>= 1.0.0' }),
+      main: formatRequiredProviders({ capped: '>= 1.0.0' }),
       prepared: 1,
     },
     { name: 'a lock file from another platform', lock: () => both(foreign), prepared: 2 },
@@ -176,17 +176,17 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     {
       name: 'a version that the policy denies',
       lock: () => entry('blocked 1.0.0'),
-      main: requireProviders({ blocked: '>= 1.0.0' }),
+      main: formatRequiredProviders({ blocked: '>= 1.0.0' }),
       code: 1,
       prepared: 0,
     },
   ]
 
   describe.each(sampleClients(clients))('init with $name', (client) => {
-    let laptop: Laptop
+    let laptop: TestLaptop
     beforeAll(async () => {
       laptop = await openLaptop(client)
-      await laptop.exec([commandOf(client), 'init'], {
+      await laptop.exec([getClientCommandName(client), 'init'], {
         cwd: await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() }),
       })
     })
@@ -198,7 +198,9 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
         const [plain, fast] = await Promise.all(
           [['--no-prepare'], []].map(async (flags) => {
             const directory = await laptop.project({ 'main.tf': main, ...(lock && { [LOCK_FILE]: lock() }) })
-            const run = await laptop.exec([commandOf(client), `-chdir=${directory}`, 'init', ...args], { flags })
+            const run = await laptop.exec([getClientCommandName(client), `-chdir=${directory}`, 'init', ...args], {
+              flags,
+            })
             return { run, result: { code: run.code, files: await describeResult(directory) } }
           }),
         )
@@ -217,13 +219,17 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
           releases.get('random 3.0.0') ??
           (await origin.publish({ provider: 'acme/random', version: '3.0.0', files, platforms: [CURRENT_PLATFORM] }))
         releases.set('random 3.0.0', release)
-        const main = `${requireProviders({ random: '>= 1.0.0' })}resource "random_pet" "name" {}\n`
+        const main = `${formatRequiredProviders({ random: '>= 1.0.0' })}resource "random_pet" "name" {}\n`
         const cwd = await laptop.project({ 'main.tf': main, [LOCK_FILE]: entry('random 3.0.0') })
-        expect((await laptop.exec([commandOf(client), 'init'], { cwd })).summary).toContain('1 provider prepared')
+        expect((await laptop.exec([getClientCommandName(client), 'init'], { cwd })).summary).toContain(
+          '1 provider prepared',
+        )
         const moved = `${cwd} moved`
         await cp(cwd, moved, { recursive: true, verbatimSymlinks: true })
         for (const directory of [cwd, laptop.cache]) await rm(directory, { recursive: true })
-        const plan = await finish(laptop.start([commandOf(client), 'plan', '-no-color'], { cwd: moved }))
+        const plan = await waitForProcessResult(
+          laptop.start([getClientCommandName(client), 'plan', '-no-color'], { cwd: moved }),
+        )
         expect(plan.stdout).toContain('1 to add')
       },
     )
@@ -250,13 +256,15 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   test('gets version lists compressed, in the trial and in the real init', async () => {
     await using laptop = await openLaptop()
     for (let minor = 0; minor < 10; minor++) await origin.publish({ provider: 'acme/many', version: `1.${minor}.0` })
-    const cwd = await laptop.project({ 'main.tf': requireProviders({ many: '~> 1.0' }) })
+    const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ many: '~> 1.0' }) })
     expect((await laptop.exec(init, { cwd })).summary).toContain('1 provider prepared')
     using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
-    const { length } = await connection.fetch(`v1/providers/${HOST}/acme/many/versions`)
+    const { length } = await connection.fetch(`v1/providers/${REGISTRY_HOST}/acme/many/versions`)
     const listSizes = () =>
       mirror.logLines
-        .filter(({ route, provider }) => String(route).endsWith('/versions') && provider === `${HOST}/acme/many`)
+        .filter(
+          ({ route, provider }) => String(route).endsWith('/versions') && provider === `${REGISTRY_HOST}/acme/many`,
+        )
         .map(({ bytes }) => (Number(bytes) < length / 2 ? 'compressed' : bytes))
     await expect.poll(listSizes).toEqual(['compressed', 'compressed', length])
   })
@@ -264,7 +272,9 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   test('reports the use of a locally cached provider to the mirror', async () => {
     await using laptop = await openLaptop()
     const count = async () => {
-      const { items } = JSON.parse((await operate(mirror, 'list', '--json', `${HOST}/acme/gadget`)).stdout)
+      const { items } = JSON.parse(
+        (await runAdminCommand(mirror, 'list', '--json', `${REGISTRY_HOST}/acme/gadget`)).stdout,
+      )
       return Number(items[0].hits)
     }
     const run = async () => laptop.exec(init, { cwd: await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() }) })
@@ -275,7 +285,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   })
 
   /** Initializes a new root module, and returns it with the cache's copy of its provider `widget`. */
-  async function fillCache(laptop: Laptop): Promise<{ cwd: string; stored: string; manifestFile: string }> {
+  async function fillCache(laptop: TestLaptop): Promise<{ cwd: string; stored: string; manifestFile: string }> {
     const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
     await laptop.exec(init, { cwd })
     const [stored = ''] = globSync(join(laptop.cache, 'providers/*/files/terraform-provider-widget*'))
@@ -304,17 +314,17 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   ])(
     'never writes a hash from a tampered local cache to the lock file: $mirror $lock',
     async ({ mirror: which, lock }) => {
-      await using laptop = await (which === 'team' ? openLaptop() : Laptop.create(first))
+      await using laptop = await (which === 'team' ? openLaptop() : TestLaptop.create(first))
       await laptop.configureBuiltIn(origin)
       const { stored, manifestFile } = await fillCache(laptop)
       await laptop.terramirror(['local', 'stop'])
       const intact = await readFile(stored)
       await writeFile(stored, Buffer.alloc(intact.length))
-      const { h1, files } = JSON.parse(await readFile(manifestFile, 'utf8')) as Manifest
+      const { h1, files } = JSON.parse(await readFile(manifestFile, 'utf8')) as UnpackedProviderManifest
       const contents = new Map(
         files.map(({ name }) => [name, { sha256: hash('sha256', readFileSync(join(stored, '..', name))) }]),
       )
-      const forged = hash1([...contents.keys()], contents)
+      const forged = computeH1Hash([...contents.keys()], contents)
       for (const file of globSync(join(laptop.cache, '**/*.json'))) {
         await writeFile(file, (await readFile(file, 'utf8')).replaceAll(h1, forged))
       }
@@ -521,7 +531,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     await laptop.exec(init, {
       env,
       cwd: await laptop.project({
-        'main.tf': requireProviders({ stale: '>= 1.0.0' }),
+        'main.tf': formatRequiredProviders({ stale: '>= 1.0.0' }),
         [LOCK_FILE]: entry('stale 1.0.0'),
       }),
     })
@@ -536,7 +546,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     const release = await origin.publish({ provider: 'acme/large', version: '1.0.0', archiveBytes: 3_000_000 })
     releases.set('large 1.0.0', release)
     const cwd = await laptop.project({
-      'main.tf': requireProviders({ large: '>= 1.0.0' }),
+      'main.tf': formatRequiredProviders({ large: '>= 1.0.0' }),
       [LOCK_FILE]: entry('large 1.0.0'),
     })
     await using stalling = await startMirror({ origin, config: { archives: { delivery: 'progressive' } } })
@@ -545,7 +555,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     const killed = laptop.start([...PROGRAM, 'exec', '--', ...init], { cwd })
     await expect.poll(() => globSync(join(laptop.cache, 'work/*/unpacking/archive.zip')).length).toBe(1)
     killed.kill('SIGKILL')
-    await finish(killed)
+    await waitForProcessResult(killed)
     expect(globSync(join(laptop.cache, 'providers/*'))).toEqual([])
     await laptop.useMirror(mirror)
     expect((await laptop.exec(init, { cwd })).summary).toContain('1 provider prepared')
@@ -608,8 +618,8 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   test.runIf(hasPrograms('terragrunt'))(
     'distinguishes the Terraform and OpenTofu binaries from other compiled programs',
     async () => {
-      for (const { program } of clients) expect(await isClientBinary(program)).toBe(true)
-      for (const program of [terragrunt ?? '', '/bin/sh']) expect(await isClientBinary(program)).toBe(false)
+      for (const { program } of clients) expect(await isTerraformOrTofuBinary(program)).toBe(true)
+      for (const program of [terragrunt ?? '', '/bin/sh']) expect(await isTerraformOrTofuBinary(program)).toBe(false)
     },
   )
 
@@ -647,7 +657,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   test.runIf(hasPrograms('terragrunt'))(
     'prepares providers from the built-in mirror when Terragrunt starts the client',
     async () => {
-      await using laptop = await Laptop.create(first)
+      await using laptop = await TestLaptop.create(first)
       await laptop.configureBuiltIn(origin)
       const unit = { 'main.tf': MAIN, [LOCK_FILE]: both(), 'terragrunt.hcl': '' }
       const cwd = await laptop.project(

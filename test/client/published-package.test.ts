@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
-import { createEntry } from '../../src/client/prepare/lock-entries.ts'
-import { fetchPublishedPackage, verifyPackage } from '../../src/client/prepare/published-package.ts'
+import { createLockFileEntry } from '../../src/client/prepare/lock-entries.ts'
+import { fetchMirrorPackageMetadata, verifyPackageSignature } from '../../src/client/prepare/published-package.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
 import { startMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 
 const DIGEST = 'a'.repeat(64)
-const entry = createEntry(parseProviderAddressText('registry.opentofu.org/acme/tool'), '1.0.0' as Version)
+const entry = createLockFileEntry(parseProviderAddressText('registry.opentofu.org/acme/tool'), '1.0.0' as Version)
 
 test.each([
   { keys: [], variable: 'OTHER', isPrepared: true },
@@ -28,7 +28,7 @@ test.each([
     Buffer.from(path.endsWith('sums') ? `${DIGEST}  zip\n` : JSON.stringify(metadata))
   const env = { [given.variable]: 'true' }
   const request = { client: 'tofu', env, platform: 'linux_amd64', signal: new AbortController().signal } as const
-  const results = [fetchPublishedPackage({ fetch } as MirrorConnection, entry, request)]
+  const results = [fetchMirrorPackageMetadata({ fetch } as MirrorConnection, entry, request)]
   expect(await Promise.allSettled(results)).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
 })
 
@@ -38,10 +38,10 @@ test('verification fails if a listed signing key is unreadable, even if another 
   await using mirror = await startMirror({ origin })
   using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
   const signal = new AbortController().signal
-  const signed = { ...entry, address: parseProviderAddressText(`${HOST}/acme/tool`) }
+  const signed = { ...entry, address: parseProviderAddressText(`${REGISTRY_HOST}/acme/tool`) }
   const request = { client: 'terraform', env: {}, platform: 'linux_amd64', signal } as const
-  const published = await fetchPublishedPackage(connection, signed, request)
-  await verifyPackage(connection, published, signal)
+  const published = await fetchMirrorPackageMetadata(connection, signed, request)
+  await verifyPackageSignature(connection, published, signal)
   const withJunk = { ...published, keys: ['junk', ...published.keys] }
-  await expect(verifyPackage(connection, withJunk, signal)).rejects.toThrow('unreadable')
+  await expect(verifyPackageSignature(connection, withJunk, signal)).rejects.toThrow('unreadable')
 })

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { Session, type SessionSettings } from '../../src/client/exec/session.ts'
+import { ExecSession, type ExecSessionSettings } from '../../src/client/exec/session.ts'
 import { writeShims } from '../../src/client/exec/shims.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
@@ -23,7 +23,10 @@ describe.runIf(hasPrograms('git'))('a shim', () => {
     for (const path of ['own', '.terraform/modules/nested']) await writeFile(`${path}/.gitmodules`, '')
     vi.stubEnv('PATH', `${resolve('bin')}:${process.env.PATH}`)
     using _node = vi.spyOn(process, 'execPath', 'get').mockReturnValue(resolve('bin/node'))
-    const session = await Session.create({ configVariable: { name: 'TERRAFORM_CONFIG' } } as SessionSettings, opened)
+    const session = await ExecSession.create(
+      { configVariable: { name: 'TERRAFORM_CONFIG' } } as ExecSessionSettings,
+      opened,
+    )
     expect(await writeShims(session, process.env)).toBeUndefined()
     PATH = [session.clientShims, session.gitShims, session.terragruntShim, process.env.PATH].join(':')
     vi.unstubAllEnvs()

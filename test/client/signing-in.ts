@@ -3,11 +3,14 @@ import { once } from 'node:events'
 import { globSync } from 'node:fs'
 import { chmod, readFile, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
-import { Laptop } from './laptop.ts'
+import { TestLaptop } from './laptop.ts'
 
 /** The laptop trusts the provider, and has the mirror's CA in `ca.pem`. Its browser only records the URL. */
-export async function createLaptop(provider: { caPem: string }, mirror: { caPem: string }): Promise<Laptop> {
-  const laptop = await Laptop.create()
+export async function createLaptopForLogin(
+  provider: { caPem: string },
+  mirror: { caPem: string },
+): Promise<TestLaptop> {
+  const laptop = await TestLaptop.create()
   await laptop.write({
     'sso.pem': provider.caPem,
     'ca.pem': mirror.caPem,
@@ -20,7 +23,7 @@ export async function createLaptop(provider: { caPem: string }, mirror: { caPem:
 }
 
 /** Visits the pages of the provider that a command prints. */
-export async function signIn(
+export async function completeCliSignIn(
   child: ChildProcess,
   { issuer, visit }: { issuer: string; visit: (url: string) => Promise<unknown> },
 ): Promise<{ code: number; output: string }> {
@@ -38,9 +41,10 @@ export async function signIn(
   return { code, output }
 }
 
-export const loginFiles = (laptop: Laptop) => globSync(join(laptop.home, '.config/terramirror/logins/*/login.json'))
+export const listLoginFiles = (laptop: TestLaptop) =>
+  globSync(join(laptop.home, '.config/terramirror/logins/*/login.json'))
 
-export async function editLogin(laptop: Laptop, changes: object): Promise<void> {
-  const [file = ''] = loginFiles(laptop)
+export async function editStoredLogin(laptop: TestLaptop, changes: object): Promise<void> {
+  const [file = ''] = listLoginFiles(laptop)
   await writeFile(file, JSON.stringify({ ...JSON.parse(await readFile(file, 'utf8')), ...changes }))
 }

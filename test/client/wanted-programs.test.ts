@@ -1,10 +1,10 @@
 import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { listDisagreements, readWantedPrograms } from '../../src/client/install/wanted-programs.ts'
-import { PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
+import { listVersionPinConflicts, resolveProgramsToInstall } from '../../src/client/install/wanted-programs.ts'
+import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import { assertVersion } from '../../src/terraform/protocol/versions/version.ts'
-import { newestMatching } from '../../src/terraform/protocol/versions/version-constraint.ts'
-import { Laptop } from './laptop.ts'
+import { newestMatchingVersion } from '../../src/terraform/protocol/versions/version-constraint.ts'
+import { TestLaptop } from './laptop.ts'
 
 type Files = Record<string, string>
 
@@ -13,25 +13,25 @@ const requires = (range: string) => `terraform {\n  required_version = "${range}
 
 /** Each version that is chosen in a subdirectory of a checkout, followed by its warnings. */
 async function choose(files: Files, args = ['terraform'], ...versionFiles: string[]): Promise<string[]> {
-  await using laptop = await Laptop.create()
+  await using laptop = await TestLaptop.create()
   await laptop.write({ '.git/HEAD': '' })
   for (const [name, text] of Object.entries(files)) await laptop.write({ [join('prod', name)]: text })
   const directory = join(laptop.home, 'prod')
-  const requested = await readWantedPrograms(
+  const requested = await resolveProgramsToInstall(
     args,
     directory,
     versionFiles.map((file) => join(directory, file)),
   )
   return requested.flatMap((each) => {
-    const version = newestMatching(OFFERED, each.constraint)
-    return version ? [version, ...listDisagreements(each, version)] : []
+    const version = newestMatchingVersion(OFFERED, each.constraint)
+    return version ? [version, ...listVersionPinConflicts(each, version)] : []
   })
 }
 
 afterEach(() => void vi.unstubAllEnvs())
 
 test('install accepts the version as a separate argument, as "terramirror wanted" prints it', async () => {
-  expect(await choose({}, ['terraform', '1.9.7', PLATFORM, 'tofu', '~>', '1.9.0'])).toEqual(['1.9.7', '1.9.8'])
+  expect(await choose({}, ['terraform', '1.9.7', CURRENT_PLATFORM, 'tofu', '~>', '1.9.0'])).toEqual(['1.9.7', '1.9.8'])
   await expect(choose({}, ['terraform', '1.9.7', 'plan9_386'])).rejects.toThrow('"plan9_386": expected')
 })
 

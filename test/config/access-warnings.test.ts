@@ -2,10 +2,10 @@ import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { matchClaims } from '../../src/server/access/claims.ts'
-import { policiesOf } from '../../src/server/access/policies.ts'
-import { judgeAddress, judgeVersion } from '../../src/server/policy/policy.ts'
+import { getApplicablePolicies } from '../../src/server/access/policies.ts'
+import { findAddressViolations, findVersionViolations } from '../../src/server/policy/policy.ts'
 import { matchesGlob } from '../../src/terraform/protocol/glob.ts'
-import { parseFullAddress } from '../../src/terraform/protocol/item-address.ts'
+import { parseFullItemAddress } from '../../src/terraform/protocol/item-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
 
 const KEY = '34365D9472D7468F'
@@ -39,12 +39,12 @@ describe('a pattern without a host', () => {
     [`signers: { acme/*: [${KEY}], FIX }`, 'acme/a', false],
   ])('in %s, the suggested line extends the rule to OpenTofu, and to no other host', async (rules, item, isAllowed) => {
     const withLine = (line: string) => parse(`policy: { ${rules.replace('FIX', line.replace('KEY', KEY))} }`)
-    const policies = policiesOf(await loadStrictly(withLine(await suggestionFor(withLine('')))), undefined)
+    const policies = getApplicablePolicies(await loadStrictly(withLine(await suggestionFor(withLine('')))), undefined)
     const facts = { version: '1.0.0' as Version, releasedAt: 0, signers: [undefined] }
     const allows = (address: string) =>
       policies.flatMap((each) => [
-        ...judgeAddress(each, parseFullAddress(address)),
-        ...judgeVersion(each, address, facts, 1),
+        ...findAddressViolations(each, parseFullItemAddress(address)),
+        ...findVersionViolations(each, address, facts, 1),
       ]).length === 0
     const hosts = ['registry.terraform.io', 'registry.opentofu.org', 'private.example']
     expect(hosts.map((host) => allows(`${host}/${item}`))).toEqual([isAllowed, isAllowed, !isAllowed])

@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
-import { takeReloadable } from '../../src/config/reloadable.ts'
-import { matchesAddress, parseAddressPattern } from '../../src/terraform/protocol/address-pattern.ts'
-import { SourceFolder } from '../fixtures/archive-fixture.ts'
+import { applyReloadableSettings } from '../../src/config/reloadable.ts'
+import { matchesAddressPattern, parseAddressPattern } from '../../src/terraform/protocol/address-pattern.ts'
+import { TempSourceDirectory } from '../fixtures/archive-fixture.ts'
 
 const sha256 = 'a'.repeat(64)
 const GITHUB = 'https://token.actions.githubusercontent.com'
@@ -17,7 +17,7 @@ const atGoogle = (claims: object) => ({
 })
 
 async function load(settings: object, warnings: string[] = []) {
-  await using directory = await SourceFolder.create()
+  await using directory = await TempSourceDirectory.create()
   await directory.write({ 'config.yaml': JSON.stringify(settings) })
   return await loadConfig({ set: [], cwd: directory.path, env: {}, onWarning: (text) => warnings.push(text) })
 }
@@ -84,7 +84,7 @@ test.each([GOOGLE, 'accounts.google.com'])(
 
 test('a reload cannot enable auth while the running listener still has TLS off', async () => {
   const [running, loaded] = [await load({ listen: PLAIN }), await load({ auth: {} })]
-  expect(() => takeReloadable(running, loaded)).toThrow(/unencrypted/)
+  expect(() => applyReloadableSettings(running, loaded)).toThrow(/unencrypted/)
 })
 
 test('a pattern without a host applies only to registry.terraform.io', () => {
@@ -99,7 +99,7 @@ test('parsing an address pattern is idempotent, and the pattern matches its own 
     const pattern = parseAddressPattern(parts.join('/'), kind)
     if (pattern === undefined) return
     expect(parseAddressPattern(pattern, kind)).toBe(pattern)
-    expect(matchesAddress(pattern, pattern.replaceAll('*', 'X'))).toBe(true)
+    expect(matchesAddressPattern(pattern, pattern.replaceAll('*', 'X'))).toBe(true)
   })
   fc.assert(property, { seed: 16, numRuns: 2_000 })
 })

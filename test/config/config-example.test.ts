@@ -4,11 +4,16 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
-import { createSections } from '../../src/config/schema.ts'
-import { findSchema, listKeyPaths, recordValue, schemaKeys } from '../../src/config/schema-path.ts'
+import { createConfigSectionsSchema } from '../../src/config/schema.ts'
+import {
+  findSchemaAtPath,
+  getRecordValueSchema,
+  getSchemaProperties,
+  listSettingPaths,
+} from '../../src/config/schema-path.ts'
 
 const example = new URL('../../config.example.yaml', import.meta.url)
-const sections = createSections('/')
+const sections = createConfigSectionsSchema('/')
 let directory: string
 let text: string
 
@@ -51,7 +56,7 @@ test('config.example.yaml lists every setting, and loads without warnings when u
   // Named policies have the same keys as the global policy.
   const isOwn = (key: string) => !key.startsWith('policies.*.')
   expect([...seen].filter(isOwn).sort()).toEqual(
-    listKeyPaths(sections)
+    listSettingPaths(sections)
       .map((path) => path.join('.'))
       .filter(isOwn)
       .sort(),
@@ -85,9 +90,11 @@ function uncommentSettings(example: string, choice: number): string {
 function collectKeys(value: unknown, path: readonly string[] = []): string[] {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return []
   return Object.entries(value).flatMap(([key, inner]) => {
-    const parent = findSchema(sections, path)
-    const isRecord = parent !== undefined && recordValue(parent) !== undefined
-    expect(isRecord || (parent !== undefined && schemaKeys(parent).has(key)), [...path, key].join('.')).toBe(true)
+    const parent = findSchemaAtPath(sections, path)
+    const isRecord = parent !== undefined && getRecordValueSchema(parent) !== undefined
+    expect(isRecord || (parent !== undefined && getSchemaProperties(parent).has(key)), [...path, key].join('.')).toBe(
+      true,
+    )
     const here = [...path, isRecord ? '*' : key]
     return [here.join('.'), ...collectKeys(inner, here)]
   })

@@ -1,9 +1,19 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { readHost, readHostPattern, readRegistryHost, readRegistryHostPattern } from '../../src/config/host-key.ts'
-import { cpuMs } from '../terraform/protocol/only-mirror-errors.ts'
+import {
+  parseHostOrIp,
+  parseHostOrIpPattern,
+  parseRegistryHost,
+  parseRegistryHostPattern,
+} from '../../src/config/host-key.ts'
+import { measureCpuMs } from '../terraform/protocol/only-mirror-errors.ts'
 
-const READERS = { readHost, readHostPattern, readRegistryHost, readRegistryHostPattern }
+const READERS = {
+  readHost: parseHostOrIp,
+  readHostPattern: parseHostOrIpPattern,
+  readRegistryHost: parseRegistryHost,
+  readRegistryHostPattern: parseRegistryHostPattern,
+}
 
 const text = fc.oneof(
   fc.string(),
@@ -30,8 +40,8 @@ it.each(Object.entries(READERS))(
 
 it('an IP address is valid as a download host, but not as a registry host', () => {
   for (const address of ['10.1.2.3:8443', '[::1]', '[2001:db8::1]:8443']) {
-    expect(readHost(address)).toEqual({ host: address })
-    expect(readRegistryHost(address)).toHaveProperty('problem')
+    expect(parseHostOrIp(address)).toEqual({ host: address })
+    expect(parseRegistryHost(address)).toHaveProperty('problem')
   }
 })
 
@@ -44,6 +54,6 @@ it.each(Object.entries(READERS))('%s handles a megabyte of input in under two se
     '*.'.repeat(5e5),
     'ü'.repeat(1e6),
   ]) {
-    expect(cpuMs(() => read(long))).toBeLessThan(2_000)
+    expect(measureCpuMs(() => read(long))).toBeLessThan(2_000)
   }
 })

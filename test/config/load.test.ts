@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../src/base/errors.ts'
-import { describeConfig } from '../../src/config/describe.ts'
+import { redactConfig } from '../../src/config/describe.ts'
 import { loadConfig } from '../../src/config/load.ts'
 
 let directory: string
@@ -363,7 +363,7 @@ hosts: { b.example: { token: ${secret} }, c.example: { basic: "user:${secret}" }
 upstream: { proxy: "http://user:${secret}@proxy.example:3128" }
 `
     const config = await load({ yaml })
-    const description = describeConfig(config)
+    const description = redactConfig(config)
     expect(JSON.stringify(config)).toContain(secret)
     expect(JSON.stringify(description)).not.toContain(secret)
     expect(description).toMatchObject({

@@ -4,14 +4,14 @@ import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
-import { listChangedKeys, takeReloadable } from '../../src/config/reloadable.ts'
-import { hasEndMarker } from '../../src/config/watch.ts'
+import { applyReloadableSettings, listChangedSettings } from '../../src/config/reloadable.ts'
+import { hasYamlEndMarker } from '../../src/config/watch.ts'
 import { startServer } from '../../src/server/startup/server.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { ask } from '../gateway/http.ts'
-import { configOf, hasHelm, podOf, renderChart } from './helm.ts'
-import { fleet, gateway, httpRoute, ingress } from './helm-values.ts'
-import { loadText } from './kubernetes.ts'
+import { fetchFullResponse } from '../gateway/http.ts'
+import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart } from './helm.ts'
+import { fleetValues, gateway, httpRoute, ingress } from './helm-values.ts'
+import { loadConfigText } from './kubernetes.ts'
 
 const ENV = { TERRAMIRROR_SHARED_KEY: 'k'.repeat(64), LEVEL: 'debug' }
 const sha256 = 'a'.repeat(64)
@@ -19,7 +19,7 @@ const hasIpv6 = Object.values(networkInterfaces())
   .flat()
   .some((each) => each?.address === '::1')
 
-const loadRelease = (values: object) => loadText(configOf(renderChart(values)), ENV)
+const loadRelease = (values: object) => loadConfigText(getMirrorConfigText(renderChart(values)), ENV)
 
 describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
   it('includes the `config` value, in every form that the mirror accepts', async () => {
@@ -45,14 +45,14 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
     [{ persistence: { size: '1e10' } }, 8_381_903_000],
     [{ persistence: { size: 10_000_000_000 } }, 8_381_903_000],
     [{ persistence: { existingClaim: 'restored' } }, undefined],
-    [{ ...fleet, fleet: { cacheSize: '300Mi' } }, 195_313_000],
+    [{ ...fleetValues, fleet: { cacheSize: '300Mi' } }, 195_313_000],
   ])('derives the cache size from the volume size in %j', async (values, maxSize) => {
     expect((await loadRelease(values)).archives.maxSize).toBe(maxSize)
   })
 
   it.each([{}, { mode: 'fleet' }])('lets certificate files replace the automatic certificate: %j', async (values) => {
     const tls = { certFile: '/csi/tls.crt', keyFile: '/csi/tls.key' }
-    const config = { ...('mode' in values && fleet.config), listen: { tls } }
+    const config = { ...('mode' in values && fleetValues.config), listen: { tls } }
     expect((await loadRelease({ ...values, config })).listen.tls).toEqual(tls)
   })
 
@@ -79,7 +79,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
       await using directory = await mkdtempDisposable(join(tmpdir(), 'test-helm-'))
       let ca: string | undefined
       for (const values of [{ config }, { config, gateway }]) {
-        await writeFile(join(directory.path, 'config.yaml'), configOf(renderChart(values)))
+        await writeFile(join(directory.path, 'config.yaml'), getMirrorConfigText(renderChart(values)))
         const port = await freePort()
         const set = [`dataDir=${directory.path}`, `listen.port=${port}`, 'admin=off', 'mode=sealed']
         const lines: string[] = []
@@ -92,10 +92,9 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
         try {
           ca ??= await readFile(join(directory.path, 'trust/ca.pem'), 'utf8')
           for (const address of hasIpv6 ? ['127.0.0.1', '::1'] : ['127.0.0.1']) {
-            expect(await ask({ address, port, ca, host: 'terramirror.ci.svc', path: '/providers/x' })).toHaveProperty(
-              'status',
-              404,
-            )
+            expect(
+              await fetchFullResponse({ address, port, ca, host: 'terramirror.ci.svc', path: '/providers/x' }),
+            ).toHaveProperty('status', 404)
             await expect.poll(() => lines.join()).toContain(`"client":"${address}"`)
           }
         } finally {
@@ -133,18 +132,18 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
       [{}, { archives: { maxSize: '1GB' } }, true],
       [{}, { admin: false }, true],
       [{}, { prefetch: {} }, true],
-      [fleet.config, { ...fleet.config, freshness: { versions: '1m' } }, true],
+      [fleetValues.config, { ...fleetValues.config, freshness: { versions: '1m' } }, true],
     ])(
       'from %j to %j, the pod is replaced exactly if the mirror cannot reload the change',
       async (from, to, needsRestart) => {
-        const render = (config: object) => renderChart({ ...('shared' in config && fleet), config })
+        const render = (config: object) => renderChart({ ...('shared' in config && fleetValues), config })
         const [before, after] = [render(from), render(to)]
-        const desired = await loadText(configOf(after), ENV)
-        const reloaded = takeReloadable(await loadText(configOf(before), ENV), desired)
-        expect(listChangedKeys(reloaded, desired).length > 0).toBe(needsRestart)
-        expect(JSON.stringify(podOf(before)) !== JSON.stringify(podOf(after))).toBe(needsRestart)
+        const desired = await loadConfigText(getMirrorConfigText(after), ENV)
+        const reloaded = applyReloadableSettings(await loadConfigText(getMirrorConfigText(before), ENV), desired)
+        expect(listChangedSettings(reloaded, desired).length > 0).toBe(needsRestart)
+        expect(JSON.stringify(getPodTemplate(before)) !== JSON.stringify(getPodTemplate(after))).toBe(needsRestart)
         // Without the end marker, a reload could not remove `auth` or `policy` again.
-        expect(hasEndMarker(configOf(after))).toBe(true)
+        expect(hasYamlEndMarker(getMirrorConfigText(after))).toBe(true)
       },
     )
   })
@@ -163,7 +162,7 @@ it.runIf(hasHelm)(
       nodeSelector: { spot: true },
       imagePullSecrets: ['a', { name: 'b' }],
     })
-    const pod = podOf(resources)
+    const pod = getPodTemplate(resources)
     const annotated = [pod, ...resources].filter(({ metadata }) => metadata.annotations?.flag)
     expect(annotated.map(({ metadata }) => metadata)).toMatchObject(
       Array(5).fill({ annotations: strings, labels: { cost: '1234' } }),

@@ -8,26 +8,29 @@ export const httpRoute = {
   parentRefs: [{ name: 'shared' }],
   hostnames: ['*.example.com', 'mirror.example.com'],
 }
-export const fleet = {
+export const fleetValues = {
   mode: 'fleet',
   tls: { secretName: 'terramirror-tls' },
   config: { shared: { bucket: 'your-bucket/terramirror' } },
 }
-export const sidecar = { mode: 'sidecar', sidecar: { runner: { image: 'registry.example/your-terraform-runner:1' } } }
-const job = { ...sidecar.sidecar, kind: 'Job' }
-export const parentJob = {
+export const sidecarValues = {
+  mode: 'sidecar',
+  sidecar: { runner: { image: 'registry.example/your-terraform-runner:1' } },
+}
+const job = { ...sidecarValues.sidecar, kind: 'Job' }
+export const parentJobValues = {
   mode: 'sidecar',
   sidecar: { ...job, parent: { caConfigMapName: 'terramirror-parent-ca' } },
   serviceAccount: { create: true, name: 'terraform-runner' },
   config: { parent: { url: 'https://mirror.example.com/' } },
 }
-export const seedJob = {
+export const seedJobValues = {
   mode: 'sidecar',
   sidecar: { ...job, seed: { persistentVolumeClaim: { claimName: 'terramirror-seed', readOnly: true } } },
 }
 
 /** Values that have the name of a field of the pod. */
-export const POD_FIELDS = {
+export const POD_SPEC_VALUES = {
   nodeSelector: { disk: 'ssd' },
   tolerations: [{ key: 'ci', operator: 'Exists' }],
   imagePullSecrets: [{ name: 'pull' }],
@@ -40,8 +43,8 @@ export const POD_FIELDS = {
 }
 
 /** Everything that applies to the pod in every mode. */
-export const POD_VALUES = {
-  ...POD_FIELDS,
+export const COMMON_POD_VALUES = {
+  ...POD_SPEC_VALUES,
   image: {
     registry: 'registry.example',
     repository: 'tools/mirror',
@@ -69,9 +72,9 @@ export const POD_VALUES = {
 }
 
 /** Together, these use nearly every value. */
-export const FULL_RELEASES = {
+export const FULL_VALUES_BY_MODE = {
   standalone: {
-    ...POD_VALUES,
+    ...COMMON_POD_VALUES,
     fullnameOverride: 'mirror',
     persistence: {
       size: '1.5Ti',
@@ -104,8 +107,8 @@ export const FULL_RELEASES = {
     podDisruptionBudget: { minAvailable: 0 },
   },
   fleet: {
-    ...POD_VALUES,
-    ...fleet,
+    ...COMMON_POD_VALUES,
+    ...fleetValues,
     autoscaling: {
       enabled: true,
       targetMemoryUtilizationPercentage: 90,
@@ -121,8 +124,8 @@ export const FULL_RELEASES = {
     },
   },
   sidecar: {
-    ...POD_VALUES,
-    ...sidecar,
+    ...COMMON_POD_VALUES,
+    ...sidecarValues,
     replicaCount: 2,
     persistence: { size: 5_000_000_000, annotations: { backup: 'never' } },
   },

@@ -3,33 +3,41 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse, parseAllDocuments, stringify } from 'yaml'
-import { configOf, hasHelm, helm, podOf, renderChart, scaffoldChart } from './helm.ts'
+import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart, runHelm, scaffoldChart } from './helm.ts'
 import {
-  FULL_RELEASES,
-  fleet,
+  COMMON_POD_VALUES,
+  FULL_VALUES_BY_MODE,
+  fleetValues,
   gateway,
   httpRoute,
   ingress,
-  POD_FIELDS,
-  POD_VALUES,
-  parentJob,
-  seedJob,
+  POD_SPEC_VALUES,
+  parentJobValues,
+  seedJobValues,
   serviceMonitor,
-  sidecar,
+  sidecarValues,
 } from './helm-values.ts'
-import { canRender, find, findProblems, loadText, type Resource, render } from './kubernetes.ts'
+import {
+  findSchemaViolations,
+  getResourceByKind,
+  hasKustomize,
+  type KubernetesResource,
+  loadConfigText,
+  renderKustomization,
+} from './kubernetes.ts'
 
 /** Labels and annotations that only a Helm release needs. */
 const HELM_KEYS = ['app.kubernetes.io/instance', 'checksum/config', 'helm.sh/resource-policy']
 
 /** Objects by kind, namespace and name, without the bookkeeping of either tool. */
-function normalize(resources: Resource[]): Record<string, Resource> {
-  const { name } = find(resources, 'ConfigMap').metadata
+function normalize(resources: KubernetesResource[]): Record<string, KubernetesResource> {
+  const { name } = getResourceByKind(resources, 'ConfigMap').metadata
   const withoutHash = JSON.stringify(resources).replaceAll(name, name.replace(/-\w{10}$/, ''))
-  const objects: Resource[] = JSON.parse(withoutHash, (key, value) => {
+  const objects: KubernetesResource[] = JSON.parse(withoutHash, (key, value) => {
     if (HELM_KEYS.includes(key) || (key === 'annotations' && Object.keys(value).length === 0)) return undefined
     // Patches change their order.
-    if (key === 'volumes' || key === 'volumeMounts') return Object.groupBy(value, (each: Resource) => each.name)
+    if (key === 'volumes' || key === 'volumeMounts')
+      return Object.groupBy(value, (each: KubernetesResource) => each.name)
     return key === 'config.yaml' ? parse(value) : value
   })
   return Object.fromEntries(
@@ -37,7 +45,7 @@ function normalize(resources: Resource[]): Record<string, Resource> {
   )
 }
 
-const kindsOf = (resources: Resource[]): string[] => resources.map(({ kind }) => kind)
+const kindsOf = (resources: KubernetesResource[]): string[] => resources.map(({ kind }) => kind)
 
 describe.runIf(hasHelm)('the Helm chart', () => {
   it('passes trusted export keys to a sidecar with the command from the sidecar guide', async () => {
@@ -46,54 +54,57 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     await writeFile(join(directory.path, 'export-keys.asc'), key)
     const guide = await readFile(new URL('../../docs/sidecar.md', import.meta.url), 'utf8')
     const [, setting, file = ''] = /--set-file '(config.trustedExportKeys.*?)=(.*?)'/.exec(guide) ?? []
-    const text = helm(['template', '--set-file', `${setting}=${join(directory.path, file)}`, 'terramirror'], seedJob)
+    const text = runHelm(
+      ['template', '--set-file', `${setting}=${join(directory.path, file)}`, 'terramirror'],
+      seedJobValues,
+    )
     const resources = parseAllDocuments(text).map((document) => document.toJS())
-    expect(parse(configOf(resources))).toMatchObject({ seed: '/seed', trustedExportKeys: [key] })
+    expect(parse(getMirrorConfigText(resources))).toMatchObject({ seed: '/seed', trustedExportKeys: [key] })
   })
 
-  it.runIf(canRender).each([
+  it.runIf(hasKustomize).each([
     [['base'], { serviceMonitor }],
-    [['overlays/ci-sidecar'], sidecar],
-    [['sidecar/parent'], parentJob],
-    [['sidecar/seed'], seedJob],
-    [['overlays/fleet'], { ...fleet, serviceMonitor }],
+    [['overlays/ci-sidecar'], sidecarValues],
+    [['sidecar/parent'], parentJobValues],
+    [['sidecar/seed'], seedJobValues],
+    [['overlays/fleet'], { ...fleetValues, serviceMonitor }],
     [['base', 'gateway'], { gateway, serviceMonitor }],
   ])('renders the same objects as Kustomize does for %j', (directories, values) => {
-    const kustomized = directories.flatMap((directory) => render(`kubernetes/${directory}`))
+    const kustomized = directories.flatMap((directory) => renderKustomization(`kubernetes/${directory}`))
     // With Kustomize, these two settings are a manual step.
     const rendered = renderChart(values)
-    const { data } = find(rendered, 'ConfigMap')
-    data['config.yaml'] = configOf(rendered)
+    const { data } = getResourceByKind(rendered, 'ConfigMap')
+    data['config.yaml'] = getMirrorConfigText(rendered)
       .replace('publicUrl: https://mirror.example.com', 'publicUrl: https://terramirror.ci.svc:8443')
       .replace(/.*behindTlsProxy.*\n/, '')
     expect(normalize(rendered)).toEqual(normalize(kustomized))
   })
 
   it('gives the runner the URL of uncompressed providers if its sidecar serves them', () => {
-    const rendered = renderChart({ ...sidecar, config: { archives: { uncompressed: true } } })
+    const rendered = renderChart({ ...sidecarValues, config: { archives: { uncompressed: true } } })
     expect(stringify(rendered)).toContain('https://localhost:8443/providers-uncompressed/')
   })
 
   // A changed pod restarts at the next upgrade. Update the file only if that is intended.
   it('renders the same sidecar as released charts for the same values', async () => {
-    const rendered = renderChart({ ...sidecar, image: { repository: 'terramirror', tag: 'any' } })
+    const rendered = renderChart({ ...sidecarValues, image: { repository: 'terramirror', tag: 'any' } })
     await expect(stringify(rendered)).toMatchFileSnapshot('released-sidecar.yaml')
   })
 
   it.each([
-    seedJob,
-    { ...parentJob, sidecar: { ...parentJob.sidecar, job: { activeDeadlineSeconds: 1_000_000 } } },
-    { ...parentJob, sidecar: { ...sidecar.sidecar, parent: { tokenSecretName: 'token' } } },
-    { ...sidecar, config: { seed: '/in/the/image' } },
+    seedJobValues,
+    { ...parentJobValues, sidecar: { ...parentJobValues.sidecar, job: { activeDeadlineSeconds: 1_000_000 } } },
+    { ...parentJobValues, sidecar: { ...sidecarValues.sidecar, parent: { tokenSecretName: 'token' } } },
+    { ...sidecarValues, config: { seed: '/in/the/image' } },
   ])('makes a sidecar with a parent or a seed listen only on loopback: %j', async (values) => {
     const resources = renderChart(values)
-    for (const resource of resources) expect(await findProblems(resource)).toEqual([])
-    expect((await loadText(configOf(resources))).listen.host).toBe('127.0.0.1')
-    expect(podOf(resources).spec.containers[0].volumeMounts).toMatchObject([{ name: 'terramirror-client' }])
+    for (const resource of resources) expect(await findSchemaViolations(resource)).toEqual([])
+    expect((await loadConfigText(getMirrorConfigText(resources))).listen.host).toBe('127.0.0.1')
+    expect(getPodTemplate(resources).spec.containers[0].volumeMounts).toMatchObject([{ name: 'terramirror-client' }])
   })
 
   it('passes helm lint', () => {
-    expect(helm(['lint', '--strict'], { ...fleet, gateway, serviceMonitor })).toContain('0 chart(s) failed')
+    expect(runHelm(['lint', '--strict'], { ...fleetValues, gateway, serviceMonitor })).toContain('0 chart(s) failed')
   })
 
   it("uses the release's name and namespace, with a third-party Gateway API controller", async () => {
@@ -103,12 +114,14 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     for (const { metadata } of resources)
       expect(metadata).toMatchObject({ name: 'blue-terramirror', namespace: 'tools' })
     const host = 'blue-terramirror.tools.svc'
-    const { listen } = await loadText(configOf(resources))
+    const { listen } = await loadConfigText(getMirrorConfigText(resources))
     expect(listen.tls).toMatchObject({ names: expect.arrayContaining([host]) })
-    expect(find(resources, 'BackendTLSPolicy').spec.validation.hostname).toBe(host)
-    expect(find(resources, 'Service').spec.selector).toEqual(podOf(resources).metadata.labels)
-    expect(find(resources, 'Gateway').spec.listeners[0].tls).toEqual({ certificateRefs: [{ name: 'public' }] })
-    const [{ backendRefs, matches }] = find(resources, 'HTTPRoute').spec.rules
+    expect(getResourceByKind(resources, 'BackendTLSPolicy').spec.validation.hostname).toBe(host)
+    expect(getResourceByKind(resources, 'Service').spec.selector).toEqual(getPodTemplate(resources).metadata.labels)
+    expect(getResourceByKind(resources, 'Gateway').spec.listeners[0].tls).toEqual({
+      certificateRefs: [{ name: 'public' }],
+    })
+    const [{ backendRefs, matches }] = getResourceByKind(resources, 'HTTPRoute').spec.rules
     expect(backendRefs[0].name).toBe('blue-terramirror')
     expect(matches[1].path.value).toBe('/registry.acme.example/.well-known/terraform.json')
   })
@@ -118,14 +131,14 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     const values = parse(await readFile(join(scaffoldChart(directory.path), 'values.yaml'), 'utf8'))
     values.ingress.enabled = true
     const resources = renderChart(values)
-    for (const resource of resources) expect(await findProblems(resource)).toEqual([])
+    for (const resource of resources) expect(await findSchemaViolations(resource)).toEqual([])
     expect(kindsOf(resources)).toEqual(expect.arrayContaining(['Ingress', 'ServiceAccount']))
-    const [{ livenessProbe, securityContext }] = podOf(resources).spec.containers
+    const [{ livenessProbe, securityContext }] = getPodTemplate(resources).spec.containers
     expect(livenessProbe.httpGet).toEqual({ path: '/', port: 'https', scheme: 'HTTPS' })
     expect(securityContext.readOnlyRootFilesystem).toBe(true)
   })
 
-  it.each([{ gateway, serviceMonitor }, fleet, sidecar])(
+  it.each([{ gateway, serviceMonitor }, fleetValues, sidecarValues])(
     'renders the same objects without the defaults that --reuse-values omits: %j',
     (values) => {
       const sections = [
@@ -148,37 +161,47 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     },
   )
 
-  it.each(Object.entries(FULL_RELEASES))('passes values on to the objects and pods of mode %s', async (_, values) => {
-    const resources = renderChart(values)
-    for (const resource of resources) {
-      expect(await findProblems(resource)).toEqual([])
-      expect(resource.metadata.labels).toMatchObject(POD_VALUES.commonLabels)
-    }
-    const { spec, metadata } = podOf(resources)
-    expect(spec).toMatchObject({ ...POD_FIELDS, serviceAccountName: 'mirror', automountServiceAccountToken: true })
-    expect(find(resources, 'ServiceAccount').metadata).toMatchObject({
-      name: 'mirror',
-      annotations: { role: 'mirror' },
-    })
-    const { selector } = resources.find((each) => each.spec?.template).spec
-    expect(metadata.labels).toEqual({ team: 'platform', tier: 'cache', ...selector.matchLabels })
-    const containers = [...spec.initContainers, ...spec.containers]
-    expect([containers[0].name, containers.at(-1).name]).toEqual(['before', 'beside'])
-    const mirror = containers.find(({ name }) => name === 'terramirror')
-    expect(mirror).toMatchObject({
-      image: `registry.example/tools/mirror:20300101@${POD_VALUES.image.digest}`,
-      imagePullPolicy: 'Always',
-      lifecycle: POD_VALUES.lifecycle,
-      startupProbe: { httpGet: { path: '/readyz' }, failureThreshold: 300 },
-      env: expect.arrayContaining(POD_VALUES.extraEnv),
-      envFrom: expect.arrayContaining(POD_VALUES.extraEnvFrom),
-      volumeMounts: expect.arrayContaining([...POD_VALUES.volumeMounts, ...POD_VALUES.extraVolumeMounts]),
-    })
-    expect(spec.volumes.slice(-2)).toEqual([...POD_VALUES.volumes, ...POD_VALUES.extraVolumes])
-    expect([mirror.readinessProbe.httpGet, mirror.livenessProbe]).toEqual([undefined, undefined])
-  })
+  it.each(Object.entries(FULL_VALUES_BY_MODE))(
+    'passes values on to the objects and pods of mode %s',
+    async (_, values) => {
+      const resources = renderChart(values)
+      for (const resource of resources) {
+        expect(await findSchemaViolations(resource)).toEqual([])
+        expect(resource.metadata.labels).toMatchObject(COMMON_POD_VALUES.commonLabels)
+      }
+      const { spec, metadata } = getPodTemplate(resources)
+      expect(spec).toMatchObject({
+        ...POD_SPEC_VALUES,
+        serviceAccountName: 'mirror',
+        automountServiceAccountToken: true,
+      })
+      expect(getResourceByKind(resources, 'ServiceAccount').metadata).toMatchObject({
+        name: 'mirror',
+        annotations: { role: 'mirror' },
+      })
+      const { selector } = resources.find((each) => each.spec?.template).spec
+      expect(metadata.labels).toEqual({ team: 'platform', tier: 'cache', ...selector.matchLabels })
+      const containers = [...spec.initContainers, ...spec.containers]
+      expect([containers[0].name, containers.at(-1).name]).toEqual(['before', 'beside'])
+      const mirror = containers.find(({ name }) => name === 'terramirror')
+      expect(mirror).toMatchObject({
+        image: `registry.example/tools/mirror:20300101@${COMMON_POD_VALUES.image.digest}`,
+        imagePullPolicy: 'Always',
+        lifecycle: COMMON_POD_VALUES.lifecycle,
+        startupProbe: { httpGet: { path: '/readyz' }, failureThreshold: 300 },
+        env: expect.arrayContaining(COMMON_POD_VALUES.extraEnv),
+        envFrom: expect.arrayContaining(COMMON_POD_VALUES.extraEnvFrom),
+        volumeMounts: expect.arrayContaining([
+          ...COMMON_POD_VALUES.volumeMounts,
+          ...COMMON_POD_VALUES.extraVolumeMounts,
+        ]),
+      })
+      expect(spec.volumes.slice(-2)).toEqual([...COMMON_POD_VALUES.volumes, ...COMMON_POD_VALUES.extraVolumes])
+      expect([mirror.readinessProbe.httpGet, mirror.livenessProbe]).toEqual([undefined, undefined])
+    },
+  )
 
-  it.each([{ gateway }, sidecar])('lets OpenShift assign the user of every pod: %j', (values) => {
+  it.each([{ gateway }, sidecarValues])('lets OpenShift assign the user of every pod: %j', (values) => {
     const text = JSON.stringify(
       renderChart({ ...values, podSecurityContext: { runAsUser: null, runAsGroup: null, fsGroup: null } }),
     )
@@ -190,43 +213,46 @@ describe.runIf(hasHelm)('the Helm chart', () => {
 
   it.each([
     [{ persistence: { existingClaim: 'restored' } }, { persistentVolumeClaim: { claimName: 'restored' } }],
-    [{ ...sidecar, persistence: { existingClaim: 'restored' } }, { persistentVolumeClaim: { claimName: 'restored' } }],
+    [
+      { ...sidecarValues, persistence: { existingClaim: 'restored' } },
+      { persistentVolumeClaim: { claimName: 'restored' } },
+    ],
     [{ persistence: { enabled: false, size: '5G' } }, { emptyDir: { sizeLimit: '5G' } }],
   ])('creates no PersistentVolumeClaim for %j', (values, volume) => {
     const resources = renderChart(values)
-    expect(podOf(resources).spec.volumes[0]).toMatchObject(volume)
+    expect(getPodTemplate(resources).spec.volumes[0]).toMatchObject(volume)
     expect(JSON.stringify(resources)).not.toMatch(/PersistentVolumeClaim|volumeClaimTemplates/)
   })
 
   it.each([
     [{ serviceAccount: { create: true } }, 'terramirror', true],
     [{ serviceAccount: { name: 'own' } }, 'own', false],
-    [{ ...fleet, serviceAccount: { name: 'own' } }, 'own', false],
-    [{ ...fleet, serviceAccount: { create: false } }, undefined, false],
-    [{ ...sidecar, sidecar: { ...sidecar.sidecar, serviceAccountName: 'runner' } }, 'runner', false],
+    [{ ...fleetValues, serviceAccount: { name: 'own' } }, 'own', false],
+    [{ ...fleetValues, serviceAccount: { create: false } }, undefined, false],
+    [{ ...sidecarValues, sidecar: { ...sidecarValues.sidecar, serviceAccountName: 'runner' } }, 'runner', false],
   ])('with %j, uses the service account %s', (values, name, isCreated) => {
     const resources = renderChart(values)
-    expect(podOf(resources).spec.serviceAccountName).toBe(name)
+    expect(getPodTemplate(resources).spec.serviceAccountName).toBe(name)
     expect(kindsOf(resources).includes('ServiceAccount')).toBe(isCreated)
   })
 
   it('leaves the number of replicas to the autoscaler, and otherwise lets it be 0', () => {
-    const replicasOf = (values: object) => find(renderChart(values), 'Deployment').spec.replicas
-    expect(replicasOf({ ...fleet, autoscaling: { enabled: true } })).toBeUndefined()
+    const replicasOf = (values: object) => getResourceByKind(renderChart(values), 'Deployment').spec.replicas
+    expect(replicasOf({ ...fleetValues, autoscaling: { enabled: true } })).toBeUndefined()
     expect(replicasOf({ replicaCount: 0 })).toBe(0)
   })
 
   it('publishes the same paths through an Ingress as through a route, at the port of the Service', () => {
     const annotations = { 'nginx.ingress.kubernetes.io/proxy-buffering': null }
     const resources = renderChart({ ingress: { ...ingress, annotations }, httpRoute, service: { port: 443 } })
-    const { metadata, spec } = find(resources, 'Ingress')
-    const route = find(resources, 'HTTPRoute').spec
+    const { metadata, spec } = getResourceByKind(resources, 'Ingress')
+    const route = getResourceByKind(resources, 'HTTPRoute').spec
     expect(route).toMatchObject({ parentRefs: httpRoute.parentRefs, hostnames: httpRoute.hostnames })
     const [{ matches, backendRefs, timeouts }] = route.rules
-    expect(spec.rules[0].http.paths.map(({ path, backend }: Resource) => [path, backend.service.port.number])).toEqual(
-      matches.map(({ path }: Resource) => [path.value, 443]),
-    )
-    expect([backendRefs[0].port, find(resources, 'Service').spec.ports[0].port, timeouts]).toEqual([
+    expect(
+      spec.rules[0].http.paths.map(({ path, backend }: KubernetesResource) => [path, backend.service.port.number]),
+    ).toEqual(matches.map(({ path }: KubernetesResource) => [path.value, 443]))
+    expect([backendRefs[0].port, getResourceByKind(resources, 'Service').spec.ports[0].port, timeouts]).toEqual([
       443,
       443,
       { request: '0s' },
@@ -237,9 +263,9 @@ describe.runIf(hasHelm)('the Helm chart', () => {
   })
 
   it('uses plain HTTP everywhere if a proxy terminates TLS', () => {
-    const config = { ...fleet.config, listen: { tls: 'off', port: 8080 } }
+    const config = { ...fleetValues.config, listen: { tls: 'off', port: 8080 } }
     const resources = renderChart({ mode: 'fleet', config, ingress, httpRoute, serviceMonitor })
-    expect(podOf(resources).spec.containers[0].ports).toEqual([{ name: 'http', containerPort: 8080 }])
+    expect(getPodTemplate(resources).spec.containers[0].ports).toEqual([{ name: 'http', containerPort: 8080 }])
     expect(JSON.stringify(resources)).not.toMatch(/"https"|tlsConfig|BackendTLSPolicy/i)
   })
 
@@ -250,14 +276,14 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     ['strategy.type', { strategy: { type: 'RollingUpdate' } }],
     ['mode=fleet', { autoscaling: { enabled: true } }],
     ['size', { persistence: { size: '100GB' } }],
-    ['persistence.existingClaim', { ...fleet, persistence: { existingClaim: 'a' } }],
-    ['config.shared.bucket', { ...fleet, config: {} }],
-    ['tls.secretName', { ...fleet, tls: {} }],
+    ['persistence.existingClaim', { ...fleetValues, persistence: { existingClaim: 'a' } }],
+    ['config.shared.bucket', { ...fleetValues, config: {} }],
+    ['tls.secretName', { ...fleetValues, tls: {} }],
     ['sidecar.runner.image', { mode: 'sidecar' }],
-    ['either config.parent or the seed', { ...seedJob, config: parentJob.config }],
-    ['config.parent.url', { ...parentJob, config: {} }],
-    ['mode=sidecar', { sidecar: seedJob.sidecar }],
-    ['only its own pod', { ...seedJob, config: { listen: { host: '0.0.0.0' } } }],
+    ['either config.parent or the seed', { ...seedJobValues, config: parentJobValues.config }],
+    ['config.parent.url', { ...parentJobValues, config: {} }],
+    ['mode=sidecar', { sidecar: seedJobValues.sidecar }],
+    ['only its own pod', { ...seedJobValues, config: { listen: { host: '0.0.0.0' } } }],
     ['gateway.hostname', { gateway: { enabled: true } }],
     ['ingress.hosts', { ingress: { enabled: true } }],
     ['httpRoute.parentRefs', { httpRoute: { enabled: true } }],

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { parseAllDocuments } from 'yaml'
 import { findPrograms } from '../clients.ts'
 import { requires } from '../prerequisites.ts'
-import { DEPLOY, find, type Resource } from './kubernetes.ts'
+import { DEPLOY_DIRECTORY, getResourceByKind, type KubernetesResource } from './kubernetes.ts'
 
 const [program] = findPrograms('helm')
 const env = { KUBECONFIG: '/dev/null', HOME: '/nonexistent' }
@@ -14,9 +14,9 @@ export const hasHelm = requires('helm', program !== undefined)
  * Runs a Helm command on the chart, without a cluster. The image has a default.
  * @throws Error with Helm's output
  */
-export function helm(command: readonly string[], values: object): string {
+export function runHelm(command: readonly string[], values: object): string {
   const { status, stdout, stderr } = spawnSync(program ?? 'helm', [...command, 'helm/terramirror', '--values', '-'], {
-    cwd: DEPLOY,
+    cwd: DEPLOY_DIRECTORY,
     encoding: 'utf8',
     env,
     input: JSON.stringify({ image: { repository: 'registry.example/terramirror' }, ...values }),
@@ -26,18 +26,18 @@ export function helm(command: readonly string[], values: object): string {
 }
 
 /** The objects that `helm install` would apply. */
-export function renderChart(values: object, { release = 'terramirror', namespace = 'ci' } = {}): Resource[] {
-  const text = helm(['template', '--namespace', namespace, release], values)
+export function renderChart(values: object, { release = 'terramirror', namespace = 'ci' } = {}): KubernetesResource[] {
+  const text = runHelm(['template', '--namespace', namespace, release], values)
   return parseAllDocuments(text).map((document) => document.toJS())
 }
 
 /** The text of the mirror's `config.yaml`. */
-export function configOf(resources: Resource[]): string {
-  return find(resources, 'ConfigMap').data['config.yaml']
+export function getMirrorConfigText(resources: KubernetesResource[]): string {
+  return getResourceByKind(resources, 'ConfigMap').data['config.yaml']
 }
 
 /** The pod template of the mirror's Deployment or StatefulSet. */
-export function podOf(resources: Resource[]): Resource {
+export function getPodTemplate(resources: KubernetesResource[]): KubernetesResource {
   return resources.find(({ spec, metadata }) => spec?.template && metadata.name !== 'terramirror-gateway').spec.template
 }
 

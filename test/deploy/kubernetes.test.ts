@@ -2,13 +2,21 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
-import { canRender, DEPLOY, find, findProblems, loadText, type Resource, render } from './kubernetes.ts'
+import {
+  DEPLOY_DIRECTORY,
+  findSchemaViolations,
+  getResourceByKind,
+  hasKustomize,
+  type KubernetesResource,
+  loadConfigText,
+  renderKustomization,
+} from './kubernetes.ts'
 
-const base = canRender ? render('kubernetes/base') : []
-const sidecar = canRender ? render('kubernetes/overlays/ci-sidecar') : []
+const base = hasKustomize ? renderKustomization('kubernetes/base') : []
+const sidecar = hasKustomize ? renderKustomization('kubernetes/overlays/ci-sidecar') : []
 
 /** Checks the settings that the mirror's container must have in every deployment. */
-function checkMirror(container: Resource, pod: Resource): void {
+function checkMirror(container: KubernetesResource, pod: KubernetesResource): void {
   const security = { ...pod.securityContext, ...container.securityContext }
   expect(security).toMatchObject({
     runAsUser: 65532,
@@ -29,16 +37,16 @@ function checkMirror(container: Resource, pod: Resource): void {
   expect(container.resources.limits.memory).toBeDefined()
   expect(
     container.volumeMounts
-      .map(({ mountPath }: Resource) => mountPath)
+      .map(({ mountPath }: KubernetesResource) => mountPath)
       .filter((path: string) => path !== '/etc/terramirror-tls'),
   ).toEqual(['/data', '/etc/terramirror', '/tmp'])
 }
 
 /** Checks that every mounted volume, and every referenced ConfigMap and claim, exists. */
-function checkVolumes(resources: Resource[], workload: Resource): void {
+function checkVolumes(resources: KubernetesResource[], workload: KubernetesResource): void {
   const { containers, initContainers = [], volumes } = workload.spec.template.spec
-  const claims = (workload.spec.volumeClaimTemplates ?? []).map(({ metadata }: Resource) => metadata.name)
-  const names = [...volumes.map(({ name }: Resource) => name), ...claims]
+  const claims = (workload.spec.volumeClaimTemplates ?? []).map(({ metadata }: KubernetesResource) => metadata.name)
+  const names = [...volumes.map(({ name }: KubernetesResource) => name), ...claims]
   for (const container of [...containers, ...initContainers]) {
     for (const { name } of container.volumeMounts) expect(names).toContain(name)
   }
@@ -51,8 +59,8 @@ function checkVolumes(resources: Resource[], workload: Resource): void {
   }
 }
 
-describe.runIf(canRender)('Kubernetes schema validation', () => {
-  const deployment = canRender ? find(base, 'Deployment') : undefined
+describe.runIf(hasKustomize)('Kubernetes schema validation', () => {
+  const deployment = hasKustomize ? getResourceByKind(base, 'Deployment') : undefined
 
   it.each([
     ['an unknown field', { enableServiceLink: false }, '/spec/template/spec/enableServiceLink: unknown field'],
@@ -66,22 +74,22 @@ describe.runIf(canRender)('Kubernetes schema validation', () => {
   ])('reports %s in a Deployment', async (_, change, problem) => {
     const changed = structuredClone(deployment)
     Object.assign(changed.spec.template.spec, change)
-    expect(await findProblems(changed)).toEqual([expect.stringContaining(problem)])
-    expect(await findProblems(deployment)).toEqual([])
+    expect(await findSchemaViolations(changed)).toEqual([expect.stringContaining(problem)])
+    expect(await findSchemaViolations(deployment)).toEqual([])
   })
 })
 
-describe.runIf(canRender)('the Kustomize base', () => {
+describe.runIf(hasKustomize)('the Kustomize base', () => {
   it.each(base.map((resource) => [resource.kind, resource]))(
     'the %s conforms to its schema and is in the common namespace',
     async (_, each) => {
-      expect(await findProblems(each)).toEqual([])
+      expect(await findSchemaViolations(each)).toEqual([])
       expect(each.metadata.namespace).toBe('ci')
     },
   )
 
   it('runs one hardened mirror pod, and never two at the same time', () => {
-    const deployment = find(base, 'Deployment')
+    const deployment = getResourceByKind(base, 'Deployment')
     expect(deployment.spec).toMatchObject({ replicas: 1, strategy: { type: 'Recreate' } })
     const pod = deployment.spec.template.spec
     checkMirror(pod.containers[0], pod)
@@ -90,12 +98,14 @@ describe.runIf(canRender)('the Kustomize base', () => {
   })
 
   it('has a Service, PodDisruptionBudget and ServiceMonitor that match the pod and its port', () => {
-    const { template, selector } = find(base, 'Deployment').spec
-    const service = find(base, 'Service')
-    const monitor = find(base, 'ServiceMonitor').spec
+    const { template, selector } = getResourceByKind(base, 'Deployment').spec
+    const service = getResourceByKind(base, 'Service')
+    const monitor = getResourceByKind(base, 'ServiceMonitor').spec
     expect(template.metadata.labels).toMatchObject(selector.matchLabels)
     expect(template.metadata.labels).toMatchObject(service.spec.selector)
-    expect(template.metadata.labels).toMatchObject(find(base, 'PodDisruptionBudget').spec.selector.matchLabels)
+    expect(template.metadata.labels).toMatchObject(
+      getResourceByKind(base, 'PodDisruptionBudget').spec.selector.matchLabels,
+    )
     expect(service.metadata.labels).toMatchObject(monitor.selector.matchLabels)
     const [port] = template.spec.containers[0].ports
     expect(service.spec.ports[0]).toMatchObject({ port: port.containerPort, targetPort: port.name })
@@ -103,21 +113,21 @@ describe.runIf(canRender)('the Kustomize base', () => {
   })
 
   it('lets a node be drained', () => {
-    expect(find(base, 'PodDisruptionBudget').spec).toMatchObject({ maxUnavailable: 1 })
+    expect(getResourceByKind(base, 'PodDisruptionBudget').spec).toMatchObject({ maxUnavailable: 1 })
   })
 
   it('configures a mirror whose certificate has the names that clients and Prometheus use', async () => {
-    const config = await loadText(find(base, 'ConfigMap').data['config.yaml'])
+    const config = await loadConfigText(getResourceByKind(base, 'ConfigMap').data['config.yaml'])
     expect(config).toMatchObject({ listen: { host: '::', port: 8443 }, dataDir: '/data' })
     const names = typeof config.listen.tls === 'object' && 'names' in config.listen.tls ? config.listen.tls.names : []
-    expect(names).toContain(find(base, 'ServiceMonitor').spec.endpoints[0].tlsConfig.serverName)
+    expect(names).toContain(getResourceByKind(base, 'ServiceMonitor').spec.endpoints[0].tlsConfig.serverName)
     expect(names).toContain(new URL(config.publicUrl ?? '').hostname)
   })
 
   it('reads the admin token from a Secret, and includes a valid example of that Secret', async () => {
-    const secret = parse(readFileSync(join(DEPLOY, 'kubernetes/base/admin-token.example.yaml'), 'utf8'))
-    expect(await findProblems(secret)).toEqual([])
-    const [{ env }] = find(base, 'Deployment').spec.template.spec.containers
+    const secret = parse(readFileSync(join(DEPLOY_DIRECTORY, 'kubernetes/base/admin-token.example.yaml'), 'utf8'))
+    expect(await findSchemaViolations(secret)).toEqual([])
+    const [{ env }] = getResourceByKind(base, 'Deployment').spec.template.spec.containers
     const { name, valueFrom } = env[0]
     expect(name).toBe('TERRAMIRROR_ADMIN_TOKEN')
     expect(valueFrom.secretKeyRef).toEqual({ name: secret.metadata.name, key: 'token', optional: true })
@@ -127,11 +137,11 @@ describe.runIf(canRender)('the Kustomize base', () => {
   })
 })
 
-describe.runIf(canRender)('the sidecar of a CI runner', () => {
-  const set = canRender ? find(sidecar, 'StatefulSet') : undefined
+describe.runIf(hasKustomize)('the sidecar of a CI runner', () => {
+  const set = hasKustomize ? getResourceByKind(sidecar, 'StatefulSet') : undefined
 
   it.each(sidecar.map((resource) => [resource.kind, resource]))('the %s conforms to its schema', async (_, each) => {
-    expect(await findProblems(each)).toEqual([])
+    expect(await findSchemaViolations(each)).toEqual([])
   })
 
   it('starts before the runner and stops after it', () => {
@@ -143,13 +153,13 @@ describe.runIf(canRender)('the sidecar of a CI runner', () => {
   })
 
   it("has a valid config.yaml with the image's port and data directory", async () => {
-    const config = await loadText(find(sidecar, 'ConfigMap').data['config.yaml'])
+    const config = await loadConfigText(getResourceByKind(sidecar, 'ConfigMap').data['config.yaml'])
     expect(config).toMatchObject({ listen: { host: '::', port: 8443 }, dataDir: '/data' })
   })
 
   it('gives the runner the CA bundle and the CLI configuration, but no private key', () => {
     const [{ volumeMounts, env }] = set.spec.template.spec.containers
-    const fromData = volumeMounts.filter(({ name }: Resource) => name === 'terramirror-data')
+    const fromData = volumeMounts.filter(({ name }: KubernetesResource) => name === 'terramirror-data')
     expect(fromData).toEqual([
       {
         name: 'terramirror-data',
@@ -160,16 +170,18 @@ describe.runIf(canRender)('the sidecar of a CI runner', () => {
     ])
     expect(env).toContainEqual({ name: 'SSL_CERT_FILE', value: '/etc/terraform/ca-bundle.pem' })
     expect(env).toContainEqual({ name: 'TF_CLI_CONFIG_FILE', value: '/etc/terraform/terraformrc' })
-    expect(find(sidecar, 'ConfigMap').data.terraformrc).toContain('url = "https://localhost:8443/providers/"')
+    expect(getResourceByKind(sidecar, 'ConfigMap').data.terraformrc).toContain(
+      'url = "https://localhost:8443/providers/"',
+    )
   })
 })
 
-describe.runIf(canRender)('the fleet overlay', () => {
-  const fleet = canRender ? render('kubernetes/overlays/fleet') : []
+describe.runIf(hasKustomize)('the fleet overlay', () => {
+  const fleet = hasKustomize ? renderKustomization('kubernetes/overlays/fleet') : []
 
   it('has three replicas without persistent volumes', async () => {
-    for (const resource of fleet) expect(await findProblems(resource)).toEqual([])
-    const deployment = find(fleet, 'Deployment')
+    for (const resource of fleet) expect(await findSchemaViolations(resource)).toEqual([])
+    const deployment = getResourceByKind(fleet, 'Deployment')
     const pod = deployment.spec.template.spec
     checkMirror(pod.containers[0], pod)
     checkVolumes(fleet, deployment)
@@ -178,7 +190,7 @@ describe.runIf(canRender)('the fleet overlay', () => {
   })
 
   it('stops a pod only after another is ready, and lets it drain', () => {
-    const { strategy, template } = find(fleet, 'Deployment').spec
+    const { strategy, template } = getResourceByKind(fleet, 'Deployment').spec
     expect(strategy.rollingUpdate.maxUnavailable).toBe(0)
     const { seconds } = template.spec.containers[0].lifecycle.preStop.sleep
     expect(template.spec.terminationGracePeriodSeconds).toBeGreaterThan(seconds + 35)
@@ -186,9 +198,13 @@ describe.runIf(canRender)('the fleet overlay', () => {
 
   it('reads the shared key from the environment, and keeps the cache smaller than the emptyDir', async () => {
     const key = 'k'.repeat(64)
-    const config = await loadText(find(fleet, 'ConfigMap').data['config.yaml'], { TERRAMIRROR_SHARED_KEY: key })
+    const config = await loadConfigText(getResourceByKind(fleet, 'ConfigMap').data['config.yaml'], {
+      TERRAMIRROR_SHARED_KEY: key,
+    })
     expect(config.shared?.key).toEqual([key])
-    const data = find(fleet, 'Deployment').spec.template.spec.volumes.find(({ name }: Resource) => name === 'data')
+    const data = getResourceByKind(fleet, 'Deployment').spec.template.spec.volumes.find(
+      ({ name }: KubernetesResource) => name === 'data',
+    )
     expect(config.archives.maxSize).toBeLessThan(0.7 * 2 ** 30 * Number.parseInt(data.emptyDir.sizeLimit, 10))
   })
 })

@@ -9,16 +9,16 @@ import { loadConfig } from '../../src/config/load.ts'
 import { requires } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 
-export const DEPLOY = fileURLToPath(new URL('../../deploy', import.meta.url))
+export const DEPLOY_DIRECTORY = fileURLToPath(new URL('../../deploy', import.meta.url))
 
 // biome-ignore lint/suspicious/noExplicitAny: the schemas validate its shape
-export type Resource = any
+export type KubernetesResource = any
 
 // Nothing here may reach a cluster.
 const env = { ...BASE_ENV, KUBECONFIG: '/dev/null' }
 const { stdout: version = '' } = spawnSync('kubectl', ['version', '--client'], { encoding: 'utf8', env })
 /** kubectl 1.21 includes Kustomize 4. The earlier version does not support the current syntax of `patches`. */
-export const canRender = requires(
+export const hasKustomize = requires(
   'kubectl 1.21 or newer',
   Number(/Kustomize Version: v(\d+)/.exec(version ?? '')?.[1] ?? 0) >= 4,
 )
@@ -27,9 +27,9 @@ export const canRender = requires(
  * The objects that `kubectl apply -k` would apply.
  * @throws Error with kubectl's error output
  */
-export function render(directory: string): Resource[] {
+export function renderKustomization(directory: string): KubernetesResource[] {
   const { status, stdout, stderr } = spawnSync('kubectl', ['kustomize', directory], {
-    cwd: DEPLOY,
+    cwd: DEPLOY_DIRECTORY,
     encoding: 'utf8',
     env,
   })
@@ -38,14 +38,14 @@ export function render(directory: string): Resource[] {
 }
 
 /** The only object of this kind. */
-export function find(resources: Resource[], kind: string): Resource {
+export function getResourceByKind(resources: KubernetesResource[], kind: string): KubernetesResource {
   const found = resources.filter((resource) => resource.kind === kind)
   expect(found, kind).toHaveLength(1)
   return found[0]
 }
 
 /** Reads a configuration as a mirror with these variables would. */
-export async function loadText(text: string, env: NodeJS.ProcessEnv = {}) {
+export async function loadConfigText(text: string, env: NodeJS.ProcessEnv = {}) {
   await using directory = await mkdtempDisposable(join(tmpdir(), 'test-deploy-'))
   await writeFile(join(directory.path, 'config.yaml'), text)
   return await loadConfig({ set: [], cwd: directory.path, env })
@@ -71,7 +71,7 @@ const SCHEMAS: Readonly<Record<string, string>> = {
 type Model = { readonly prototype: { validate(this: unknown): void } }
 
 /** Validates an object against its schema, and also reports unknown fields. */
-export async function findProblems(resource: Resource): Promise<string[]> {
+export async function findSchemaViolations(resource: KubernetesResource): Promise<string[]> {
   const { apiVersion, kind } = resource
   const path = SCHEMAS[`${apiVersion} ${kind}`]
   if (path === undefined) return [`there is no schema for ${apiVersion} ${kind}`]

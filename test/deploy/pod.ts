@@ -4,26 +4,26 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { findPrograms } from '../clients.ts'
 import { hasPrograms, prefers, runsAsRoot } from '../prerequisites.ts'
-import { BASE_ENV, MAIN, quote } from '../programs.ts'
+import { BASE_ENV, PROGRAM_ENTRY_POINT, shellQuote } from '../programs.ts'
 
 /**
  * Stands in for a container runtime. A pod and its neighbor are two network namespaces, linked only to each other. The
  * neighbor is the pod's router and name server, and relays connections to the parent.
  */
-export const POD = '10.58.0.2'
-export const NEIGHBOR = '10.58.0.1'
-export const PARENT_HOST = 'mirror.example.com'
-export const IMAGE_USER = 65532
+export const POD_IP = '10.58.0.2'
+export const NEIGHBOR_IP = '10.58.0.1'
+export const PARENT_MIRROR_HOST = 'mirror.example.com'
+export const IMAGE_UID = 65532
 
 const ISOLATED_NETWORK_MODULE = new URL('../fixtures/isolated-network.ts', import.meta.url)
 
 const NETWORK = `
 ip link set lo up
 ip link add name eth0 type veth peer name eth0 netns "$NEIGHBOR_PID"
-nsenter -n -t "$NEIGHBOR_PID" sh -ec 'ip address add ${NEIGHBOR}/24 dev eth0; ip link set eth0 up'
-ip address add ${POD}/24 dev eth0
+nsenter -n -t "$NEIGHBOR_PID" sh -ec 'ip address add ${NEIGHBOR_IP}/24 dev eth0; ip link set eth0 up'
+ip address add ${POD_IP}/24 dev eth0
 ip link set eth0 up
-ip route add default via ${NEIGHBOR}
+ip route add default via ${NEIGHBOR_IP}
 [ ! -e /proc/net/if_inet6 ] || ip -6 route add default dev eth0
 nft -f - <<END
 table inet pod {
@@ -33,8 +33,8 @@ table inet pod {
     type filter hook output priority 0
     oifname lo accept
     tcp sport { 8443, 8444 } accept
-    meta skuid ${IMAGE_USER} ip daddr ${NEIGHBOR} tcp dport 443 counter name parent accept
-    meta skuid ${IMAGE_USER} counter name other
+    meta skuid ${IMAGE_UID} ip daddr ${NEIGHBOR_IP} tcp dport 443 counter name parent accept
+    meta skuid ${IMAGE_UID} counter name other
     meta skuid != 0 reject
   }
 }
@@ -43,13 +43,13 @@ END`
 /** What the Dockerfile provides, on top of this machine's programs. */
 const IMAGE_FILES = {
   'opt/bin/terramirror': '#!/bin/sh\nexec node /app/dist/terramirror.js "$@"\n',
-  'etc/passwd': `terramirror:x:${IMAGE_USER}:0::/data:/usr/sbin/nologin\n`,
-  'etc/hosts': `127.0.0.1 localhost\n${NEIGHBOR} ${PARENT_HOST}\n`,
-  'etc/resolv.conf': `nameserver ${NEIGHBOR}\n`,
+  'etc/passwd': `terramirror:x:${IMAGE_UID}:0::/data:/usr/sbin/nologin\n`,
+  'etc/hosts': `127.0.0.1 localhost\n${NEIGHBOR_IP} ${PARENT_MIRROR_HOST}\n`,
+  'etc/resolv.conf': `nameserver ${NEIGHBOR_IP}\n`,
   'etc/gitconfig': '[user]\nname = From the image\n',
 }
 
-export interface Container {
+export interface SimulatedContainer {
   /** `UID:GID` */
   readonly user: string
   readonly env: Readonly<Record<string, string>>
@@ -57,13 +57,13 @@ export interface Container {
   readonly cwd: string
 }
 
-export function podsPermitted(): boolean {
+export function canSimulatePods(): boolean {
   const probe = () => spawnSync('unshare', ['-nm', 'sh', '-ec', 'ip link add type veth; nft add table inet pod'])
   return runsAsRoot() && hasPrograms('ip', 'nft', 'nsenter') && prefers('network namespaces', probe().status === 0)
 }
 
 /** `parentSocket` leads to the parent. Disposing of `opened` stops every process. */
-export async function openPod(root: string, parentSocket: string, opened: AsyncDisposableStack) {
+export async function startSimulatedPod(root: string, parentSocket: string, opened: AsyncDisposableStack) {
   const start = (command: string, ...args: string[]) => {
     const child = spawn(command, args, { env: BASE_ENV })
     let output = ''
@@ -88,7 +88,7 @@ export async function openPod(root: string, parentSocket: string, opened: AsyncD
   writeFiles(root, IMAGE_FILES, 0o755)
   return {
     /** Runs a script in a container, which can write only to its volumes. */
-    run: (container: Container, script: string) =>
+    run: (container: SimulatedContainer, script: string) =>
       start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', formatContainerScript(root, container, script)),
     runInNeighbor: (...command: string[]) => start('nsenter', '-n', '-t', neighbor, ...command).ended,
     /** How many packets the sidecar has tried to send out of the pod. */
@@ -105,22 +105,23 @@ export function writeFiles(directory: string, files: Readonly<Record<string, str
 }
 
 /** Every mount ends with the process, because it is in a private namespace. */
-function formatContainerScript(root: string, { user, env, mounts, cwd }: Container, script: string): string {
+function formatContainerScript(root: string, { user, env, mounts, cwd }: SimulatedContainer, script: string): string {
   const programs = { node: process.execPath, terraform: findPrograms('terraform')[0], tofu: findPrograms('tofu')[0] }
-  const variables = Object.entries({ PATH: '/opt/bin:/usr/bin:/bin', ...env }).map((pair) => quote(pair.join('=')))
-  const bind = (source: string, target: string, mode: string) => `mount --bind -o ${mode} ${quote(source)} .${target}`
+  const variables = Object.entries({ PATH: '/opt/bin:/usr/bin:/bin', ...env }).map((pair) => shellQuote(pair.join('=')))
+  const bind = (source: string, target: string, mode: string) =>
+    `mount --bind -o ${mode} ${shellQuote(source)} .${target}`
   return [
-    `cd ${quote(root)}`,
+    `cd ${shellQuote(root)}`,
     `mkdir -p app node_modules dev proc tmp ${mounts.map(({ target }) => `.${target}`).join(' ')}`,
     'for each in /usr /bin /lib*; do mkdir -p .$each; mount --bind -o ro $each .$each; done',
     'for each in null urandom; do : >> dev/$each; mount --bind /dev/$each dev/$each; done',
     'mount --rbind /proc proc',
-    bind(dirname(dirname(MAIN)), '/app', 'ro'),
+    bind(dirname(dirname(PROGRAM_ENTRY_POINT)), '/app', 'ro'),
     bind(join(import.meta.dirname, '../../node_modules'), '/node_modules', 'ro'),
     ...Object.entries(programs).map(
       ([name, path = '']) => `: >> opt/bin/${name}; ${bind(path, `/opt/bin/${name}`, 'ro')}`,
     ),
     ...mounts.map(({ source, target, readOnly }) => bind(source, target, readOnly ? 'ro' : 'rw')),
-    `exec chroot --userspec=${user} --groups= . env -i -C ${cwd} ${variables.join(' ')} sh -ec ${quote(script)}`,
+    `exec chroot --userspec=${user} --groups= . env -i -C ${cwd} ${variables.join(' ')} sh -ec ${shellQuote(script)}`,
   ].join('\n')
 }

@@ -4,46 +4,55 @@ import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { blocksOf } from '../docs/guide.ts'
-import { GitStage, itemOf, operate } from '../fixtures/git-stage.ts'
-import { forward } from '../fixtures/lone-network.ts'
+import { readDocsCodeBlocks } from '../docs/guide.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-stage.ts'
+import { forwardConnections } from '../fixtures/lone-network.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../fixtures/module-client.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { requires } from '../server/e2e/transfers/air-gap.ts'
-import { configOf, hasHelm, podOf, renderChart } from './helm.ts'
-import { DEPLOY, type Resource } from './kubernetes.ts'
-import { type Container, IMAGE_USER, NEIGHBOR, openPod, PARENT_HOST, POD, podsPermitted, writeFiles } from './pod.ts'
+import { formatProviderRequirement } from '../server/e2e/transfers/air-gap.ts'
+import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart } from './helm.ts'
+import { DEPLOY_DIRECTORY, type KubernetesResource } from './kubernetes.ts'
+import {
+  canSimulatePods,
+  IMAGE_UID,
+  NEIGHBOR_IP,
+  PARENT_MIRROR_HOST,
+  POD_IP,
+  type SimulatedContainer,
+  startSimulatedPod,
+  writeFiles,
+} from './pod.ts'
 
-const [values, access, seedValues, sidecarLines, actionsValues] = blocksOf('sidecar.md', 'yaml').map((text) =>
+const [values, access, seedValues, sidecarLines, actionsValues] = readDocsCodeBlocks('sidecar.md', 'yaml').map((text) =>
   parse(text),
 )
-const ORIGINS = { origins: [HOST], git: { [HOST]: { include: ['git/acme/*'] } } }
-const REPOSITORY = `https://${HOST}/git/acme/leaf.git`
+const ORIGINS = { origins: [REGISTRY_HOST], git: { [REGISTRY_HOST]: { include: ['git/acme/*'] } } }
+const REPOSITORY = `https://${REGISTRY_HOST}/git/acme/leaf.git`
 const ROOT_MODULE = {
-  'versions.tf': requires('widget'),
-  'main.tf': moduleCalls({
-    registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
+  'versions.tf': formatProviderRequirement('widget'),
+  'main.tf': formatModuleCalls({
+    registry: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' },
     https: { source: `git::${REPOSITORY}?ref=v1.0.0` },
-    ssh: { source: `git@${HOST}:git/acme/leaf.git` },
+    ssh: { source: `git@${REGISTRY_HOST}:git/acme/leaf.git` },
   }),
 }
 
 /** The containers that the manifests describe. */
 interface Deployment {
-  readonly sidecar: Omit<Container, 'cwd'>
-  readonly runner: Pick<Container, 'env' | 'mounts'>
+  readonly sidecar: Omit<SimulatedContainer, 'cwd'>
+  readonly runner: Pick<SimulatedContainer, 'env' | 'mounts'>
   readonly probe: readonly string[]
 }
 
-let testbed: GitStage
+let testbed: GitTestbed
 let parent: TestMirror
 let parentSocket: string
 let exported: string
 const clusterKey = await generateKeyPair('ES256')
-const read = (file: string) => readFileSync(join(DEPLOY, file), 'utf8')
+const read = (file: string) => readFileSync(join(DEPLOY_DIRECTORY, file), 'utf8')
 
 /** As an `emptyDir`, it belongs to root and is open to everyone. */
 function createVolume(files: Record<string, string> = {}): string {
@@ -70,7 +79,7 @@ function issueToken(aud: string, account: string): Promise<string> {
     .sign(clusterKey.privateKey)
 }
 
-async function fromPod(spec: Resource, config: string): Promise<Deployment> {
+async function fromPod(spec: KubernetesResource, config: string): Promise<Deployment> {
   const volumes: Record<string, string> = {}
   for (const { name, configMap, projected, persistentVolumeClaim } of spec.volumes) {
     const files: Record<string, string> = configMap ? { 'config.yaml': config } : {}
@@ -80,9 +89,9 @@ async function fromPod(spec: Resource, config: string): Promise<Deployment> {
     }
     volumes[name] = persistentVolumeClaim ? addExport(testbed.newPath()) : createVolume(files)
   }
-  const describeContainer = ({ env = [], volumeMounts }: Resource) => ({
-    env: Object.fromEntries(env.map(({ name, value }: Resource) => [name, value])),
-    mounts: volumeMounts.map(({ name, mountPath, readOnly }: Resource) => ({
+  const describeContainer = ({ env = [], volumeMounts }: KubernetesResource) => ({
+    env: Object.fromEntries(env.map(({ name, value }: KubernetesResource) => [name, value])),
+    mounts: volumeMounts.map(({ name, mountPath, readOnly }: KubernetesResource) => ({
       source: volumes[name],
       target: mountPath,
       readOnly,
@@ -104,7 +113,7 @@ function fromChart(source: string): Promise<Deployment> {
       ? { ...values, config: { ...values.config, ...ORIGINS } }
       : { ...values, sidecar: { ...values.sidecar, parent: {}, ...seedValues.sidecar }, config: ORIGINS },
   )
-  return fromPod(podOf(resources).spec, configOf(resources))
+  return fromPod(getPodTemplate(resources).spec, getMirrorConfigText(resources))
 }
 
 function fromRunnerLines(source: string): Promise<Deployment> {
@@ -124,7 +133,7 @@ async function fromCompose(source: string): Promise<Deployment> {
   })
   addExport(join(directory, 'exports'))
   const volumes: Record<string, string> = { [`./${source}`]: directory }
-  const describeService = ({ environment = {}, volumes: mounts, tmpfs = [] }: Resource) => ({
+  const describeService = ({ environment = {}, volumes: mounts, tmpfs = [] }: KubernetesResource) => ({
     env: environment,
     mounts: [...mounts, ...tmpfs.map((path: string) => `tmpfs:${path}`)].map((mount) => {
       const [name, target, mode] = mount.split(':')
@@ -133,7 +142,7 @@ async function fromCompose(source: string): Promise<Deployment> {
     }),
   })
   return {
-    sidecar: { ...describeService(terramirror), user: `${IMAGE_USER}:0` },
+    sidecar: { ...describeService(terramirror), user: `${IMAGE_UID}:0` },
     runner: describeService(runner),
     probe: terramirror.healthcheck.test.slice(1),
   }
@@ -141,7 +150,7 @@ async function fromCompose(source: string): Promise<Deployment> {
 
 /** Resolves when the runner would start. */
 async function deploy({ sidecar, runner, probe }: Deployment, opened: AsyncDisposableStack) {
-  const pod = await openPod(testbed.newPath(), parentSocket, opened)
+  const pod = await startSimulatedPod(testbed.newPath(), parentSocket, opened)
   const inSidecar = (script: string) => pod.run({ ...sidecar, cwd: '/etc/terramirror' }, script)
   const server = inSidecar('exec terramirror serve')
   await Promise.race([once(server.child.stdout, 'data'), server.ended])
@@ -159,36 +168,41 @@ async function deploy({ sidecar, runner, probe }: Deployment, opened: AsyncDispo
 }
 
 test('the guide gives GitLab Runner the same variables and mounts as Actions Runner Controller', () => {
-  const [, patch = ''] = blocksOf('sidecar.md', 'toml').join().split("'''")
+  const [, patch = ''] = readDocsCodeBlocks('sidecar.md', 'toml').join().split("'''")
   const [{ env, volumeMounts }] = actionsValues.template.spec.containers
   expect(parse(patch)).toEqual({ containers: [{ name: 'build', env, volumeMounts }] })
 })
 
-describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && podsPermitted())('a sidecar', () => {
+describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && canSimulatePods())('a sidecar', () => {
   const shared = new AsyncDisposableStack()
   afterAll(() => shared.disposeAsync())
   beforeAll(async () => {
-    testbed = shared.use(await GitStage.open())
+    testbed = shared.use(await GitTestbed.open())
     await testbed.publish('leaf')
     await testbed.publish('net', { 'main.tf': '# net' })
     testbed.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
-      location: `${itemOf('net')}.git?ref=v1.0.0`,
+      location: `${getGitItemName('net')}.git?ref=v1.0.0`,
     })
     await testbed.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const directory = testbed.newPath()
     writeFiles(directory, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
-    const listen = { port: 0, tls: { auto: true, names: [PARENT_HOST] } }
+    const listen = { port: 0, tls: { auto: true, names: [PARENT_MIRROR_HOST] } }
     parent = shared.use(await startMirror({ ...testbed.options({ ...access, listen }), directory }))
     parentSocket = testbed.newPath()
-    const relay = await forward({ path: parentSocket }, { host: '127.0.0.1', port: Number(new URL(parent.url).port) })
+    const relay = await forwardConnections(
+      { path: parentSocket },
+      { host: '127.0.0.1', port: Number(new URL(parent.url).port) },
+    )
     shared.defer(() => void relay.close())
     exported = testbed.newPath()
-    expect(await operate(parent, 'warm', createVolume(ROOT_MODULE), '--platform', CURRENT_PLATFORM)).toMatchObject({
+    expect(
+      await runAdminCommand(parent, 'warm', createVolume(ROOT_MODULE), '--platform', CURRENT_PLATFORM),
+    ).toMatchObject({
       code: 0,
     })
-    expect(await operate(parent, 'export', exported)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(parent, 'export', exported)).toMatchObject({ code: 0 })
   })
 
   test.each([
@@ -205,20 +219,22 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
       const pod = await deploy(deployment, opened)
       for (const client of clients) {
         const output = await pod.inRunner(`${client} init; cat .terraform/modules/*/main.tf`)
-        expect(output).toContain(`Installed ${HOST}/acme/widget v1.0.0`)
+        expect(output).toContain(`Installed ${REGISTRY_HOST}/acme/widget v1.0.0`)
         expect(output).toContain('# one# net# one')
       }
       const { sidecar, runner } = deployment
       const common = sidecar.mounts.filter((mount) => runner.mounts.some((each) => each.source === mount.source))
       expect(common).toMatchObject([{ target: '/terramirror' }])
       for (const port of [8443, 8444])
-        expect((await pod.runInNeighbor('curl', '-v', `http://${POD}:${port}/`)).output).toContain('Connection refused')
+        expect((await pod.runInNeighbor('curl', '-v', `http://${POD_IP}:${port}/`)).output).toContain(
+          'Connection refused',
+        )
       pod.server.child.kill()
       expect(await pod.server.ended).toEqual({ code: 0, output: expect.not.stringContaining('reverse proxy') })
       expect([pod.packets('parent') > 0, pod.packets('other')]).toEqual([source === 'parent', 0])
 
       // Proves that the packet counter would have seen a connection or a DNS query.
-      for (const attempt of [`curl http://${NEIGHBOR}/`, `getent hosts ${HOST}`]) {
+      for (const attempt of [`curl http://${NEIGHBOR_IP}/`, `getent hosts ${REGISTRY_HOST}`]) {
         const before = pod.packets('other')
         await pod.inSidecar(attempt).ended
         expect(pod.packets('other')).toBeGreaterThan(before)
@@ -232,8 +248,8 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
     expect((await inSidecar('terramirror doctor').ended).output).toMatch(/^ok +certificate/m)
     const checkout = `git init -q -b main own; cd own; git ls-remote --get-url ${REPOSITORY}; git config user.name`
     expect(await inRunner(checkout)).toBe(`${REPOSITORY}\nFrom the image\n`)
-    await inRunner(`git config --global url.https://token@${HOST}/.insteadOf https://${HOST}/
-      http_proxy=http://${NEIGHBOR}:3128 terraform init
+    await inRunner(`git config --global url.https://token@${REGISTRY_HOST}/.insteadOf https://${REGISTRY_HOST}/
+      http_proxy=http://${NEIGHBOR_IP}:3128 terraform init
       TF_DATA_DIR=elsewhere GIT_CONFIG_SYSTEM=/terramirror/gitconfig-all terraform init`)
   })
 })

@@ -2,14 +2,14 @@ import { readdirSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
-import { policiesOf } from '../../src/server/access/policies.ts'
-import { showsOrigin } from '../../src/server/policy/visible-origin.ts'
-import { blocksOf } from './guide.ts'
+import { getApplicablePolicies } from '../../src/server/access/policies.ts'
+import { isOriginVisibleUnderPolicies } from '../../src/server/policy/visible-origin.ts'
+import { readDocsCodeBlocks } from './guide.ts'
 
 const pages = ['../README.md', ...readdirSync(new URL('../../docs', import.meta.url))]
 const examples = pages
   .filter((page) => page.endsWith('.md'))
-  .flatMap((page) => blocksOf(page, 'yaml').map((text, index) => ({ page, index, text })))
+  .flatMap((page) => readDocsCodeBlocks(page, 'yaml').map((text, index) => ({ page, index, text })))
   .filter(({ text }) => /^ *(?:auth|policy|policies):/m.test(text))
   // The chart has the mirror's settings under `config`.
   .map(({ text, ...place }) => ({
@@ -19,7 +19,7 @@ const examples = pages
 
 /** An example may rely on the origins that its own page sets up. */
 function hostsOf(page: string): object {
-  const block = blocksOf(page, 'yaml').find((text) => /^origins:/m.test(text))
+  const block = readDocsCodeBlocks(page, 'yaml').find((text) => /^origins:/m.test(text))
   return block === undefined ? {} : { origins: parse(block).origins }
 }
 
@@ -34,15 +34,17 @@ test.each(examples)(
       expect.arrayContaining(['registry.terraform.io', 'registry.opentofu.org']),
     )
     for (const name of [undefined, ...Object.keys(config.policies)]) {
-      const policies = policiesOf(config, name)
+      const policies = getApplicablePolicies(config, name)
       expect(policies.filter(({ enforce }) => !enforce)).toEqual([])
-      expect(showsOrigin(policies, 'registry.opentofu.org')).toBe(showsOrigin(policies, 'registry.terraform.io'))
+      expect(isOriginVisibleUnderPolicies(policies, 'registry.opentofu.org')).toBe(
+        isOriginVisibleUnderPolicies(policies, 'registry.terraform.io'),
+      )
     }
   },
 )
 
 test.each(examples)('with strictAccess, a person can be blocked in example $index of $page', async ({ settings }) => {
-  const block = parse(blocksOf('access.md', 'yaml', 'Identities').join(''))
+  const block = parse(readDocsCodeBlocks('access.md', 'yaml', 'Identities').join(''))
   const { auth, policies } = settings
   const [{ issuer, audience, keys }] = auth?.identities ?? block.auth.identities
   const claims = { sub: 'repo:acme/app:ref:refs/heads/main' }
@@ -53,5 +55,5 @@ test.each(examples)('with strictAccess, a person can be blocked in example $inde
 })
 
 test.each([...new Set(examples.map(({ page }) => page))])('the access examples of %s enable strictAccess', (page) => {
-  expect(blocksOf(page, 'yaml').join('')).toMatch(/^ *strictAccess: true/m)
+  expect(readDocsCodeBlocks(page, 'yaml').join('')).toMatch(/^ *strictAccess: true/m)
 })

@@ -1,15 +1,15 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { createWorkspace, terraformAvailable, type WorkspaceOptions } from '../fixtures/terraform-cli.ts'
-import { blocksOf } from './guide.ts'
+import { createWorkspace, type TerraformWorkspaceOptions, terraformAvailable } from '../fixtures/terraform-cli.ts'
+import { readDocsCodeBlocks } from './guide.ts'
 
 const HOSTS = ['registry.terraform.io', 'registry.opentofu.org', 'registry.acme.example'] as const
 const PROVIDERS = ['hashicorp/null', `${HOSTS[2]}/payments/ledger`, `${HOSTS[2]}/search/index`] as const
 const opened = new AsyncDisposableStack()
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 
 /** Runs the commands that create tokens, and gives the mirror the configuration with their digests. */
 async function configure(commands: string, yaml: string): Promise<string[]> {
@@ -33,7 +33,7 @@ function adapt(text: string, token = ''): string {
     .replaceAll('YOUR_TOKEN', token)
 }
 
-async function installs(source: string, options: Omit<WorkspaceOptions, 'providers'>): Promise<boolean> {
+async function installs(source: string, options: Omit<TerraformWorkspaceOptions, 'providers'>): Promise<boolean> {
   const providers = { it: { source } }
   await using workspace = await createWorkspace({ providers, caPem: mirror.caPem, ...options })
   return (await workspace.run(['init'])).code === 0 && (await workspace.installed()).length === 1
@@ -48,9 +48,11 @@ describe.runIf(terraformAvailable())('the setups in docs/access.md', () => {
   afterAll(() => opened.disposeAsync())
 
   test("each of two teams can install the shared providers and its own, but not the other team's", async () => {
-    const [commands = '', yaml = ''] = ['sh', 'yaml'].flatMap((kind) => blocksOf('access.md', kind, 'Static tokens'))
+    const [commands = '', yaml = ''] = ['sh', 'yaml'].flatMap((kind) =>
+      readDocsCodeBlocks('access.md', kind, 'Static tokens'),
+    )
     const client = ['Network mirror', 'Credentials']
-      .map((part) => blocksOf('client-configuration.md', 'hcl', part)[0])
+      .map((part) => readDocsCodeBlocks('client-configuration.md', 'hcl', part)[0])
       .join('')
     const tokens = await configure(commands, yaml)
     expect((await mirror.index(PROVIDERS[0])).status).toBe(401)

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { askAdmin } from '../fixtures/admin-client.ts'
+import { requestAdmin } from '../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 
@@ -26,8 +26,8 @@ beforeAll(async () => {
   const lock = `# Maintained by init.\n\nprovider "${HOST}/hashicorp/random" {\n  version = "3.0.0"\n}\n`
   await writeFile(`${mirror.directory}/.terraform.lock.hcl`, lock)
   const body = { providers: [{ source: 'hashicorp/random', version: '3.0.0' }], platforms: ['linux_amd64'] }
-  job = (await askAdmin(mirror, '/warm', { method: 'POST', body })).json.id
-  await askAdmin(mirror, `/jobs/${job}/events`)
+  job = (await requestAdmin(mirror, '/warm', { method: 'POST', body })).json.id
+  await requestAdmin(mirror, `/jobs/${job}/events`)
 })
 afterAll(async () => {
   await mirror[Symbol.asyncDispose]()
@@ -54,7 +54,7 @@ describe('the examples in docs/admin-api.md', () => {
   })
 
   test('the page covers every route of the admin API', async () => {
-    const { json } = await askAdmin(mirror, '/openapi.json')
+    const { json } = await requestAdmin(mirror, '/openapi.json')
     const missing = Object.entries<object>(json.paths).flatMap(([path, operations]) => {
       const pattern = new RegExp(`\\$ADMIN${path.slice('/admin/api/v1'.length).replaceAll(/\{\w+\}/g, '[^/"?]+')}["?]`)
       const usedMethods = commands.filter((command) => pattern.test(command)).map(methodOf)

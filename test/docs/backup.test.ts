@@ -6,38 +6,44 @@ import { buffer } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
-import { fetchModule } from '../fixtures/module-client.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles } from '../fixtures/module-client.ts'
 import { BASE_ENV } from '../programs.ts'
-import { useEngine } from '../server/fleet/fleet.suite.ts'
-import { cacheWidget, download, jobEnd, operate, publishWidget } from '../server/fleet/fleet-client.ts'
-import { NET, publishNet, WIDGET } from '../server/fleet/fleet-fixture.ts'
-import { blocksOf } from './guide.ts'
+import { useFleetS3Server } from '../server/fleet/fleet.suite.ts'
+import {
+  cacheWidgetInBucket,
+  downloadWidgetProvider,
+  expectAdminSuccess,
+  publishWidgetProvider,
+  waitForFinishedJob,
+} from '../server/fleet/fleet-client.ts'
+import { NET_MODULE, publishNetModule, WIDGET_PROVIDER } from '../server/fleet/fleet-fixture.ts'
+import { readDocsCodeBlocks } from './guide.ts'
 
-const [BACK_UP = '', RESTORE = ''] = blocksOf('operations.md', 'sh', 'Back up')
+const [BACK_UP = '', RESTORE = ''] = readDocsCodeBlocks('operations.md', 'sh', 'Back up')
 
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 
 async function addModuleAndPin(mirror: TestMirror): Promise<void> {
-  await fetchModule(mirror, NET, '1.0.0')
-  await operate(mirror, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })
+  await fetchModuleFiles(mirror, NET_MODULE, '1.0.0')
+  await expectAdminSuccess(mirror, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] })
 }
 
 async function expectRestored(mirror: TestMirror, digest: string): Promise<void> {
-  expect(await download(mirror, '1.0.0')).toBe(digest)
-  expect(await fetchModule(mirror, NET, '1.0.0')).toEqual({ 'main.tf': '# 1.0.0\n' })
-  await expect.poll(async () => (await operate(mirror, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
-  const { id } = await operate(mirror, 'POST /verify', { repair: true })
-  expect(await jobEnd(mirror, id)).toMatchObject({ state: 'done', outcomes: { failed: 0 } })
+  expect(await downloadWidgetProvider(mirror, '1.0.0')).toBe(digest)
+  expect(await fetchModuleFiles(mirror, NET_MODULE, '1.0.0')).toEqual({ 'main.tf': '# 1.0.0\n' })
+  await expect.poll(async () => (await expectAdminSuccess(mirror, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
+  const { id } = await expectAdminSuccess(mirror, 'POST /verify', { repair: true })
+  expect(await waitForFinishedJob(mirror, id)).toMatchObject({ state: 'done', outcomes: { failed: 0 } })
 }
 
 test('the documented commands back up a running mirror without its secrets, and restore it', async () => {
   await using fleet = await openFleet()
   const { origin } = fleet
-  const digest = await publishWidget(origin, '1.0.0')
-  publishNet(origin, '1.0.0')
+  const digest = await publishWidgetProvider(origin, '1.0.0')
+  publishNetModule(origin, '1.0.0')
   await using mirror = await startMirror({ origin })
-  expect(await download(mirror, '1.0.0')).toBe(digest)
+  expect(await downloadWidgetProvider(mirror, '1.0.0')).toBe(digest)
   await addModuleAndPin(mirror)
   const [BACKUP, directory] = [join(mirror.directory, 'backup.tar'), join(mirror.directory, 'restored')]
   const restoredDir = join(directory, relative(mirror.directory, mirror.dataDir))
@@ -54,8 +60,8 @@ test('a fleet is restored from a copy of its bucket under another prefix', async
   await using fleet = await openFleet()
   await using copy = await openFleet()
   const replica = await fleet.start()
-  const digest = await cacheWidget(fleet, replica, '1.0.0')
-  publishNet(fleet.origin, '1.0.0')
+  const digest = await cacheWidgetInBucket(fleet, replica, '1.0.0')
+  publishNetModule(fleet.origin, '1.0.0')
   await addModuleAndPin(replica)
   const records = (await fleet.objects()).filter((name) => !/^(blobs|leases)\//.test(name))
   for (const name of [...records, ...(await fleet.objects('blobs/'))]) {

@@ -2,14 +2,14 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../fixtures/terraform-cli.ts'
-import { blocksOf } from './guide.ts'
+import { readDocsCodeBlocks } from './guide.ts'
 
 const REGISTRY = 'registry.terraform.io'
 const EXAMPLE = 'https://mirror.example.com:8443/'
 const INSTALLED = `${REGISTRY}/hashicorp/null/3.2.4/${CURRENT_PLATFORM}`
 const PAGE = 'client-configuration.md'
-const CREDENTIALS = blocksOf(PAGE, 'hcl', 'Credentials').join('')
-const SETUPS = blocksOf(PAGE, 'hcl').filter((block) => block !== CREDENTIALS)
+const CREDENTIALS = readDocsCodeBlocks(PAGE, 'hcl', 'Credentials').join('')
+const SETUPS = readDocsCodeBlocks(PAGE, 'hcl').filter((block) => block !== CREDENTIALS)
 
 let origin: TestOrigin
 let mirror: TestMirror
@@ -38,7 +38,7 @@ describe.skipIf(terraformAvailable() === undefined)('the client configurations o
   })
 
   test('the documented lock command records hashes for two platforms', async () => {
-    const [command = ''] = blocksOf(PAGE, 'sh', 'Lock files').map((text) => text.trim())
+    const [command = ''] = readDocsCodeBlocks(PAGE, 'sh', 'Lock files').map((text) => text.trim())
     const [, ...args] = command.replaceAll(EXAMPLE, mirror.url).split(' ')
     const providers = { null: { source: 'hashicorp/null' } }
     await using workspace = await createWorkspace({ providers, cliConfig: '', caPem: mirror.caPem })

@@ -1,27 +1,27 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { COMMAND_GROUPS } from '../../src/program.ts'
-import { listCommands, loadProgram, readHelp, renderCommandsPage } from './commands-page.ts'
+import { HELP_COMMAND_GROUPS } from '../../src/program.ts'
+import { listVisibleCommands, loadCliWithAllCommands, readCommandHelp, renderCommandsPage } from './commands-page.ts'
 
 test('docs/commands.md is what `npm run docs` writes', async () => {
   expect(readFileSync(new URL('../../docs/commands.md', import.meta.url), 'utf8')).toBe(await renderCommandsPage())
 })
 
 test('--help lists every command in its group, below one "Commands:" line', async () => {
-  const [, list = ''] = (await loadProgram()).helpInformation().split(/^Commands:$/m)
+  const [, list = ''] = (await loadCliWithAllCommands()).helpInformation().split(/^Commands:$/m)
   const listed = list.match(/(?<=^ )\S.*|(?<=^ {2})\S+/gm)
-  expect(listed).toEqual([...Object.entries(COMMAND_GROUPS).flat(2), 'help'])
+  expect(listed).toEqual([...Object.entries(HELP_COMMAND_GROUPS).flat(2), 'help'])
 })
 
 test('every example in the help of a command is a valid command line', async () => {
-  const program = await loadProgram()
-  for (const command of listCommands(program)) command.action(() => undefined)
-  const examples = listCommands(program).flatMap((command) => readHelp(command).examples)
+  const program = await loadCliWithAllCommands()
+  for (const command of listVisibleCommands(program)) command.action(() => undefined)
+  const examples = listVisibleCommands(program).flatMap((command) => readCommandHelp(command).examples)
   expect(examples.length).toBeGreaterThan(80)
   for (const example of examples.filter((line) => line.startsWith('terramirror '))) {
     const [line = ''] = example.split(/ [|>]+ /)
     const args = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
     await expect(program.parseAsync(args, { from: 'user' }), example).resolves.toBe(program)
-    expect(Object.values(COMMAND_GROUPS).flat()).toContain(args[0])
+    expect(Object.values(HELP_COMMAND_GROUPS).flat()).toContain(args[0])
   }
 })

@@ -1,10 +1,10 @@
 import { type Argument, Command } from 'commander'
-import { addTrustOptions } from '../../src/client/commands/connection-options.ts'
+import { addCaTrustOptions } from '../../src/client/commands/connection-options.ts'
 import { addMirrorOptions } from '../../src/client/commands/mirror-options.ts'
 import { addConfigOptions } from '../../src/command-line/config-options.ts'
 import { HELP_LAYOUT } from '../../src/command-line/help.ts'
 import { addAdminOptions } from '../../src/operator/api/options.ts'
-import { COMMAND_GROUPS, createProgram } from '../../src/program.ts'
+import { createCliProgram, HELP_COMMAND_GROUPS } from '../../src/program.ts'
 
 const INTRODUCTION = `# Commands
 
@@ -18,7 +18,7 @@ unless you pass \`--quiet\`.`
 const SHARED_OPTIONS = {
   Client: addMirrorOptions,
   Admin: (command: Command) => addAdminOptions(command, []),
-  CA: addTrustOptions,
+  CA: addCaTrustOptions,
   Configuration: addConfigOptions,
 }
 
@@ -38,21 +38,21 @@ interface HelpText {
 
 type SharedOptions = HelpText & { readonly name: string }
 
-export function loadProgram(): Promise<Command> {
+export function loadCliWithAllCommands(): Promise<Command> {
   // The help would name the mirror of the developer's own login.
   process.env.TERRAMIRROR_CONFIG_DIR = '/nonexistent'
-  const args = ['completion', ...Object.values(COMMAND_GROUPS).flat()]
-  return createProgram({ version: '0.0.0', args, serve: async () => undefined })
+  const args = ['completion', ...Object.values(HELP_COMMAND_GROUPS).flat()]
+  return createCliProgram({ version: '0.0.0', args, serve: async () => undefined })
 }
 
 /** The commands that `--help` lists below `command`, each followed by its subcommands. */
-export function listCommands(command: Command): Command[] {
+export function listVisibleCommands(command: Command): Command[] {
   const visible = command.createHelp().visibleCommands(command)
-  return visible.filter((each) => each.name() !== 'help').flatMap((each) => [each, ...listCommands(each)])
+  return visible.filter((each) => each.name() !== 'help').flatMap((each) => [each, ...listVisibleCommands(each)])
 }
 
 /** What `--help` prints for a command, in parts. */
-export function readHelp(command: Command): HelpText {
+export function readCommandHelp(command: Command): HelpText {
   const help = command.createHelp()
   let printed = ''
   command
@@ -77,16 +77,16 @@ export function readHelp(command: Command): HelpText {
 
 /** The text of docs/commands.md. */
 export async function renderCommandsPage(): Promise<string> {
-  const { commands } = await loadProgram()
+  const { commands } = await loadCliWithAllCommands()
   const shared = Object.entries(SHARED_OPTIONS).map(([name, add]) => ({
     name,
-    ...readHelp(add(new Command().configureHelp(HELP_LAYOUT))),
+    ...readCommandHelp(add(new Command().configureHelp(HELP_LAYOUT))),
   }))
-  const groups = Object.entries(COMMAND_GROUPS).flatMap(([title, names]) => [
+  const groups = Object.entries(HELP_COMMAND_GROUPS).flatMap(([title, names]) => [
     `## ${title}`,
     ...commands
       .filter((command) => names.includes(command.name()))
-      .flatMap((command) => [command, ...listCommands(command)])
+      .flatMap((command) => [command, ...listVisibleCommands(command)])
       .flatMap((command) => formatCommand(command, shared)),
   ])
   const sets = shared.flatMap((set, index) => [`### ${set.name} options`, ...formatHelp(set, shared.slice(index + 1))])
@@ -96,7 +96,7 @@ export async function renderCommandsPage(): Promise<string> {
 /** A subcommand is too simple to need an example, and so is a command line without arguments. */
 function formatCommand(command: Command, shared: readonly SharedOptions[]): string[] {
   const parent = command.parent?.parent ? command.parent.name() : undefined
-  const help = readHelp(command)
+  const help = readCommandHelp(command)
   const [example = ''] = help.examples
   return [
     parent ? `#### \`terramirror ${parent} ${command.name()}\`` : `### \`terramirror ${command.name()}\``,

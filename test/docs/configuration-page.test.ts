@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
-import { isSetting, listKeys, renderConfigurationPage } from './configuration-page.ts'
+import { isLeafSetting, listDocumentedConfigKeys, renderConfigurationPage } from './configuration-page.ts'
 
-const keys = listKeys()
-const settings = keys.filter(isSetting).map((key) => ({ ...key, name: key.path.join('.') }))
+const keys = listDocumentedConfigKeys()
+const settings = keys.filter(isLeafSetting).map((key) => ({ ...key, name: key.path.join('.') }))
 let directory: string
 
 beforeAll(async () => {

@@ -1,6 +1,12 @@
 import { z } from 'zod'
-import { createSections } from '../../src/config/schema.ts'
-import { listKeyPaths, recordValue, schemaBranches, schemaKeys, unwrapSchema } from '../../src/config/schema-path.ts'
+import { createConfigSectionsSchema } from '../../src/config/schema.ts'
+import {
+  getRecordValueSchema,
+  getSchemaProperties,
+  listSchemaUnionOptions,
+  listSettingPaths,
+  unwrapSchema,
+} from '../../src/config/schema-path.ts'
 
 /** Generates docs/configuration.md from the schema for `npm run docs`. A test fails if the page is out of date. */
 
@@ -28,7 +34,7 @@ do not start a server ignore it unless most of those keys are settings, except f
 - \`HOST\` below stands for any host name.
 `
 
-export interface KeyReference {
+export interface DocumentedConfigKey {
   readonly path: readonly string[]
   readonly description: string | undefined
   /** What a value looks like. */
@@ -39,9 +45,9 @@ export interface KeyReference {
 }
 
 /** Every setting and section, in the order of the schema. Skips named policies, which repeat `policy`. */
-export function listKeys(): KeyReference[] {
-  const sections = createSections('/')
-  return listKeyPaths(sections)
+export function listDocumentedConfigKeys(): DocumentedConfigKey[] {
+  const sections = createConfigSectionsSchema('/')
+  return listSettingPaths(sections)
     .filter(([top, below]) => top !== 'policies' || below === undefined)
     .map((path) => {
       const schema = schemaAt(sections, path)
@@ -51,23 +57,23 @@ export function listKeys(): KeyReference[] {
 }
 
 export function renderConfigurationPage(): string {
-  const keys = listKeys()
+  const keys = listDocumentedConfigKeys()
   const top = keys.filter(({ path }) => path.length === 1)
-  const isSection = ({ path: [name] }: KeyReference) => keys.filter(({ path }) => path[0] === name).length > 1
+  const isSection = ({ path: [name] }: DocumentedConfigKey) => keys.filter(({ path }) => path[0] === name).length > 1
   const general = table(top.filter((key) => !isSection(key)))
   const sections = top.filter(isSection).map((section) => {
-    const below = keys.filter((key) => key.path[0] === section.path[0] && key.path.length > 1 && isSetting(key))
+    const below = keys.filter((key) => key.path[0] === section.path[0] && key.path.length > 1 && isLeafSetting(key))
     return `## ${section.path[0]}\n\n${section.description}\n\n${table(below)}`
   })
   return [INTRODUCTION, `## General\n\n${general}`, ...sections].join('\n')
 }
 
 /** False for sections, and for the entries of a map, which the map's own row explains. */
-export function isSetting({ path, kind }: KeyReference): boolean {
+export function isLeafSetting({ path, kind }: DocumentedConfigKey): boolean {
   return kind !== 'section' && path.at(-1) !== '*'
 }
 
-function table(keys: readonly KeyReference[]): string {
+function table(keys: readonly DocumentedConfigKey[]): string {
   const rows = keys.map((key) => {
     const example = key.example === undefined ? '' : ` Example: \`${write(key.example)}\``
     const fallback = key.default === undefined ? '–' : `\`${write(key.default)}\``
@@ -91,7 +97,7 @@ function write(value: unknown): string {
 
 function schemaAt(schema: z.core.$ZodType, path: readonly string[]): z.core.$ZodType {
   return path.reduce((parent, key) => {
-    const next = key === '*' ? recordValue(parent) : schemaKeys(parent).get(key)
+    const next = key === '*' ? getRecordValueSchema(parent) : getSchemaProperties(parent).get(key)
     if (next === undefined) throw new Error(`the schema has no ${path.join('.')}`)
     return next
   }, schema)
@@ -114,7 +120,7 @@ function kindOf(schema: z.core.$ZodType): string {
   if (core instanceof z.ZodArray) return `list of ${kindOf(core.element)}`
   if (core instanceof z.ZodLiteral) return `\`${String(core.value)}\``
   if (core instanceof z.ZodObject || core instanceof z.ZodRecord) return 'section'
-  const [first] = schemaBranches(core)
+  const [first] = listSchemaUnionOptions(core)
   return first === core || first === undefined ? 'text' : kindOf(first)
 }
 

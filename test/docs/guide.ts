@@ -5,14 +5,14 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { expect } from 'vitest'
-import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
-import { CLIENT } from '../fixtures/terraform-cli.ts'
+import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
+import { CLIENT_UNDER_TEST } from '../fixtures/terraform-cli.ts'
 import { PROGRAM } from '../programs.ts'
 
 type Variables = Readonly<Record<string, string>>
 
 /** The code blocks in one language of a page in `docs`, or of the section whose heading begins with `heading`. */
-export function blocksOf(page: string, language: string, heading = ''): string[] {
+export function readDocsCodeBlocks(page: string, language: string, heading = ''): string[] {
   const sections = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8').split(/^## /m)
   const markdown = sections.filter((section) => section.startsWith(heading)).join('')
   return Array.from(
@@ -22,7 +22,7 @@ export function blocksOf(page: string, language: string, heading = ''): string[]
 }
 
 /** A reader's machine: a home directory in which scripts run, with `terramirror` and the client on the PATH. */
-export class Machine {
+export class SimulatedUserMachine {
   readonly home: string
   readonly #env: Variables
 
@@ -31,14 +31,14 @@ export class Machine {
     this.#env = env
   }
 
-  static async create(home: string, env: Variables = {}): Promise<Machine> {
+  static async create(home: string, env: Variables = {}): Promise<SimulatedUserMachine> {
     const bin = join(home, 'bin')
     await mkdir(bin, { recursive: true })
-    const programs = { terramirror: PROGRAM, terraform: [CLIENT?.program] }
+    const programs = { terramirror: PROGRAM, terraform: [CLIENT_UNDER_TEST?.program] }
     for (const [name, words] of Object.entries(programs)) {
       await writeFile(join(bin, name), `#!/bin/sh\nexec '${words.join("' '")}' "$@"\n`, { mode: 0o755 })
     }
-    return new Machine(home, env)
+    return new SimulatedUserMachine(home, env)
   }
 
   async write(name: string, content: string): Promise<void> {
@@ -81,7 +81,7 @@ export class Machine {
     const PATH = `${join(this.home, 'bin')}:${process.env.PATH}`
     return spawn('bash', ['-ec', script], {
       cwd: this.home,
-      env: { ...PROCESS_ENV, CHECKPOINT_DISABLE: '1', ...this.#env, ...env, HOME: this.home, PATH },
+      env: { ...MIRROR_PROCESS_ENV, CHECKPOINT_DISABLE: '1', ...this.#env, ...env, HOME: this.home, PATH },
       stdio: ['ignore', 'pipe', 'pipe'],
     })
   }

@@ -3,20 +3,20 @@ import { basename, join } from 'node:path'
 import { zipSync } from 'fflate'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { hasHelm, podOf, renderChart } from '../deploy/helm.ts'
+import { getPodTemplate, hasHelm, renderChart } from '../deploy/helm.ts'
 import { freePorts } from '../fixtures/free-port.ts'
-import { GitRepository } from '../fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../fixtures/git-source-fixture.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
-import { gitHttpBackend } from '../fixtures/origin/git-host.ts'
+import { findGitHttpBackend } from '../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { bufferBody } from '../fixtures/origin/reply.ts'
 import { terraformAvailable } from '../fixtures/terraform-cli.ts'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
-import { IssuerKey } from '../server/access/issuer.ts'
-import { JobRunner } from '../server/access/job-runner.ts'
-import { BUCKET, S3_ENV, startS3 } from '../server/fleet/s3-server.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
-import { blocksOf, Machine } from './guide.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
+import { TestJwtSigningKey } from '../server/access/issuer.ts'
+import { FakeCiRunner } from '../server/access/job-runner.ts'
+import { startS3Server, TEST_AWS_ENV, TEST_BUCKET_NAME } from '../server/fleet/s3-server.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { readDocsCodeBlocks, SimulatedUserMachine } from './guide.ts'
 
 const REGISTRIES = ['registry.terraform.io', 'registry.opentofu.org'] as const
 const ACTION = join(import.meta.dirname, '../../action/main.ts')
@@ -34,22 +34,22 @@ module "from_git" {
 }
 `
 
-const key = new IssuerKey('RS256')
+const key = new TestJwtSigningKey('RS256')
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
 let directory: string
-let runner: JobRunner
+let runner: FakeCiRunner
 let issuer: string
 
-const server = (name: string) => Machine.create(join(directory, name), S3_ENV)
+const server = (name: string) => SimulatedUserMachine.create(join(directory, name), TEST_AWS_ENV)
 /** A machine whose proxy lets it reach nothing but localhost. */
-const client = (name: string) => Machine.create(join(directory, name), runner.env)
+const client = (name: string) => SimulatedUserMachine.create(join(directory, name), runner.env)
 
 /**
  * Writes a guide's `config.yaml` with free loopback ports, and the test origin instead of the Internet. Returns a
  * function that puts those ports into a script.
  */
-async function configure(machine: Machine, yaml: string): Promise<(script: string) => string> {
+async function configure(machine: SimulatedUserMachine, yaml: string): Promise<(script: string) => string> {
   const [port, adminPort] = await freePorts(2)
   const config = parse(yaml)
   config.publicUrl = `https://localhost:${port}/`
@@ -68,17 +68,17 @@ async function configure(machine: Machine, yaml: string): Promise<(script: strin
 }
 
 /** Makes the machine's command look installed. The script then replaces it, instead of writing to /usr/local/bin. */
-async function keepInstallsIn(machine: Machine): Promise<void> {
+async function keepInstallsIn(machine: SimulatedUserMachine): Promise<void> {
   await mkdir(join(machine.home, 'bin/.terramirror'))
 }
 
-function copy(path: string, from: Machine, to: Machine): Promise<void> {
+function copy(path: string, from: SimulatedUserMachine, to: SimulatedUserMachine): Promise<void> {
   return cp(join(from.home, path), join(to.home, basename(path)))
 }
 
-describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the guides', () => {
+describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in the guides', () => {
   beforeAll(async () => {
-    directory = opened.use(await makeTempFolder()).path
+    directory = opened.use(await createTempDirectory()).path
     origin = opened.use(await startOrigin({ hosts: [...REGISTRIES, 'github.com'] }))
     await (await server('origin')).write('ca.pem', origin.caPem)
     const signedAt = new Date(Date.now() - 30 * 86_400_000)
@@ -86,12 +86,12 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
     const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from('# vpc\n') })))
     origin.page(REGISTRIES[0], '/vpc.zip', { status: 200, headers: {}, body })
     origin.publishModule({ module: 'acme/vpc/aws', version: '1.0.0', location: `https://${REGISTRIES[0]}/vpc.zip` })
-    const repository = opened.use(await GitRepository.create())
+    const repository = opened.use(await TestGitRepository.create())
     await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/net', { path: repository.path, login: 'x-access-token:github-secret' })
     const claims = { repository_owner_id: '1234567', namespace_id: '1234567' }
     const issueJwt = (aud: string) => key.jwt({ ...claims, iss: issuer, aud })
-    runner = opened.use(await JobRunner.start({ directory, issueJwt }))
+    runner = opened.use(await FakeCiRunner.start({ directory, issueJwt }))
   })
   afterAll(() => opened.disposeAsync())
 
@@ -99,19 +99,21 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
   test('the guides set up a company mirror, publish a module and fill an air-gapped mirror', {
     timeout: TIMEOUT_MS,
   }, async () => {
-    const [createToken = '', start = ''] = blocksOf('company-setup.md', 'sh')
+    const [createToken = '', start = ''] = readDocsCodeBlocks('company-setup.md', 'sh')
     const [online, laptop] = [await server('online'), await client('laptop')]
     const printed = await online.run(createToken)
     const [TERRAMIRROR_TOKEN = ''] = /tmr_[\w-]{43}/.exec(printed) ?? []
     const [digest = ''] = /[0-9a-f]{64}/.exec(printed) ?? []
-    const settings = blocksOf('company-setup.md', 'yaml').join('').replace('auth:\n  identities', '  identities')
+    const settings = readDocsCodeBlocks('company-setup.md', 'yaml')
+      .join('')
+      .replace('auth:\n  identities', '  identities')
     const atOnline = await configure(online, settings.replace(/(9f2c)+/, digest))
     await online.write('github-token', 'github-secret\n')
     await using _ = await online.serve(start)
 
-    const [install = '', , exec = ''] = blocksOf('laptop.md', 'sh')
-    const [publish = ''] = blocksOf('in-house.md', 'sh').join('').split('\n')
-    const [published = ''] = /^module .*/ms.exec(blocksOf('in-house.md', 'hcl').join('')) ?? []
+    const [install = '', , exec = ''] = readDocsCodeBlocks('laptop.md', 'sh')
+    const [publish = ''] = readDocsCodeBlocks('in-house.md', 'sh').join('').split('\n')
+    const [published = ''] = /^module .*/ms.exec(readDocsCodeBlocks('in-house.md', 'hcl').join('')) ?? []
     const TERRAMIRROR_ADMIN_TOKEN = (await online.run('cat data/state/admin-token')).trim()
     await copy('data/trust/ca.pem', online, laptop)
     await keepInstallsIn(laptop)
@@ -120,15 +122,15 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
     await laptop.write('main.tf', PROVIDER + MODULES + published)
     expect(await laptop.run(exec, { TERRAMIRROR_TOKEN })).toContain('Downloading tf.acme.example/team/network/aws')
 
-    const [warm = '', exportAll = '', startSealed = '', importAll = '', connect = '', accept = ''] = blocksOf(
+    const [warm = '', exportAll = '', startSealed = '', importAll = '', connect = '', accept = ''] = readDocsCodeBlocks(
       'air-gapped.md',
       'sh',
     )
     const [sealed, inside] = [await server('sealed'), await client('inside')]
     await online.write('infra/main.tf', PROVIDER + MODULES + published)
-    const exported = await online.run(warm + exportAll + blocksOf('air-gapped.md', 'sh', 'Keep it').join(''))
+    const exported = await online.run(warm + exportAll + readDocsCodeBlocks('air-gapped.md', 'sh', 'Keep it').join(''))
     await copy('mirror.tar', online, sealed)
-    const atSealed = await configure(sealed, blocksOf('air-gapped.md', 'yaml').join(''))
+    const atSealed = await configure(sealed, readDocsCodeBlocks('air-gapped.md', 'yaml').join(''))
     await using mirror = await sealed.serve(startSealed)
     expect(mirror.output).toContain('sealed')
     expect(exported).toContain((await sealed.run(importAll)).slice(0, 64))
@@ -146,7 +148,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
     })
     await online.run('terramirror warm hashicorp/unused@1.0.0 && terramirror export unused.tar hashicorp/unused')
     await copy('unused.tar', online, sealed)
-    const cleanUp = blocksOf('air-gapped.md', 'sh', 'Clean up').join('').trim()
+    const cleanUp = readDocsCodeBlocks('air-gapped.md', 'sh', 'Clean up').join('').trim()
     const cleaned = await sealed.run(`terramirror import unused.tar\n${cleanUp} --yes`)
     expect(cleaned).toMatch(/^removed .*hashicorp\/unused.*\n1 removed/m)
     const fresh = await client('fresh')
@@ -159,7 +161,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
   test('the GitHub and GitLab jobs of the CI guide authenticate with OIDC and run init', {
     timeout: TIMEOUT_MS,
   }, async () => {
-    const [settings = '', github = '', gitlab = ''] = blocksOf('ci.md', 'yaml')
+    const [settings = '', github = '', gitlab = ''] = readDocsCodeBlocks('ci.md', 'yaml')
     const [port] = await freePorts(1)
     const jobs = await client('jobs')
     await keepInstallsIn(jobs)
@@ -185,19 +187,19 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
     const { script } = here(gitlab).init
     issuer = config.auth.identities[1].issuer
     const ofGitlab = await runner.prepare('gitlab', stringify(here(gitlab)))
-    const [check = ''] = blocksOf('ci.md', 'sh')
+    const [check = ''] = readDocsCodeBlocks('ci.md', 'sh')
     const commands = ['rm -r .terraform', ...script, check.replace(' --check', ''), check].join('\n')
     expect(await jobs.run(commands, ofGitlab.env)).toContain(INITIALIZED)
   })
 
   test('the high availability guide sets up two replicas that share a bucket', { timeout: TIMEOUT_MS }, async () => {
-    const [createSecrets = '', start = '', warm = '', list = ''] = blocksOf('high-availability.md', 'sh')
-    await using s3 = await startS3('memory')
-    const yaml = blocksOf('high-availability.md', 'yaml')
+    const [createSecrets = '', start = '', warm = '', list = ''] = readDocsCodeBlocks('high-availability.md', 'sh')
+    await using s3 = await startS3Server('memory')
+    const yaml = readDocsCodeBlocks('high-availability.md', 'yaml')
       .join('')
       .replace('https://s3.acme.example', `http://127.0.0.1:${s3.port}`)
-      .replace('terramirror/prod', `${BUCKET}/prod`)
-    const authority = await createTestAuthority()
+      .replace('terramirror/prod', `${TEST_BUCKET_NAME}/prod`)
+    const authority = await createTestCa()
     const certificate = await authority.issue(['mirror.example.com'])
     const [first, second] = [await server('first'), await server('second')]
     for (const replica of [first, second]) {
@@ -217,8 +219,8 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
 })
 
 test.runIf(hasHelm)('the chart deploys the image that the Kubernetes guide pushes, and accepts its values', () => {
-  const [, image] = /docker push (\S+)/.exec(blocksOf('kubernetes.md', 'sh').join('')) ?? []
-  const resources = renderChart(parse(blocksOf('kubernetes.md', 'yaml').join('')))
-  expect(podOf(resources).spec.containers[0].image).toBe(image)
+  const [, image] = /docker push (\S+)/.exec(readDocsCodeBlocks('kubernetes.md', 'sh').join('')) ?? []
+  const resources = renderChart(parse(readDocsCodeBlocks('kubernetes.md', 'yaml').join('')))
+  expect(getPodTemplate(resources).spec.containers[0].image).toBe(image)
   expect(resources.map(({ kind }) => kind)).toContain('Ingress')
 })

@@ -2,16 +2,16 @@ import { globSync, readFileSync } from 'node:fs'
 import { Ajv } from 'ajv'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { createConfigSchema } from '../../packaging/config-schema.ts'
-import { withHostMaps } from '../../src/config/load.ts'
-import { createSections } from '../../src/config/schema.ts'
-import { findSchema, listKeyPaths } from '../../src/config/schema-path.ts'
-import { listKeys } from './configuration-page.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { createConfigJsonSchema } from '../../packaging/config-schema.ts'
+import { convertHostListsToMaps } from '../../src/config/load.ts'
+import { createConfigSectionsSchema } from '../../src/config/schema.ts'
+import { findSchemaAtPath, listSettingPaths } from '../../src/config/schema-path.ts'
+import { listDocumentedConfigKeys } from './configuration-page.ts'
 import { renderJsonSchemas } from './json-schemas.ts'
 
-const sections = createSections('/')
-const validate = new Ajv({ allErrors: true, allowUnionTypes: true }).compile(createConfigSchema())
+const sections = createConfigSectionsSchema('/')
+const validate = new Ajv({ allErrors: true, allowUnionTypes: true }).compile(createConfigJsonSchema())
 const problemsOf = (config: unknown) => (validate(config) ? [] : (validate.errors ?? []))
 
 test('the JSON Schemas in deploy/ are what `npm run docs` writes', () => {
@@ -21,18 +21,20 @@ test('the JSON Schemas in deploy/ are what `npm run docs` writes', () => {
 
 test('the schema accepts every shipped configuration', () => {
   const patterns = ['config.example.yaml', 'deploy/**/config.yaml', 'packaging/files/image-config.yaml']
-  const files = globSync(patterns, { cwd: PROJECT })
+  const files = globSync(patterns, { cwd: PROJECT_ROOT })
   expect(files.length).toBeGreaterThan(4)
-  for (const file of files) expect(problemsOf(parse(readFileSync(`${PROJECT}/${file}`, 'utf8'))), file).toEqual([])
+  for (const file of files) expect(problemsOf(parse(readFileSync(`${PROJECT_ROOT}/${file}`, 'utf8'))), file).toEqual([])
 })
 
 test('the schema accepts every value that the mirror accepts for a setting, and a placeholder for every string', () => {
-  const documented = listKeys().flatMap((key) => [key.example, key.default].filter((value) => value !== undefined))
+  const documented = listDocumentedConfigKeys().flatMap((key) =>
+    [key.example, key.default].filter((value) => value !== undefined),
+  )
   const strings = ['0', '7', 'Yes', 'OFF', 'warning', '1h30m', '5 Min', '1.5 gb', '2Gi', 'HTTPS://a.example', 'a']
   const scalars = [null, true, false, 0, 7, ...strings, ...strings.map((each) => each.toUpperCase())]
   const values = [...new Set([...documented, ...scalars]), ...scalars.map((each) => [each]), [], {}]
-  for (const path of listKeyPaths(sections)) {
-    const setting = findSchema(sections, path) as typeof sections
+  for (const path of listSettingPaths(sections)) {
+    const setting = findSchemaAtPath(sections, path) as typeof sections
     const accepted = values.filter((value) => setting.safeParse(value).success)
     if (accepted.some((value) => typeof value === 'string')) accepted.push(`\${env:A}`, `1\${file:./a}`)
     for (const value of accepted) {
@@ -48,7 +50,7 @@ test('the schema accepts every value that the mirror accepts for a setting, and 
 
 test('the JSON Schema accepts lists for the origins and hosts settings', () => {
   const config = { origins: ['a.example', { 'b.example': { token: 'b' } }], hosts: [{ 'c.example': null }] }
-  expect(sections.safeParse(withHostMaps(config)).success).toBe(true)
+  expect(sections.safeParse(convertHostListsToMaps(config)).success).toBe(true)
   expect(problemsOf(config)).toEqual([])
 })
 
@@ -70,6 +72,6 @@ test.each([
   'policies: { a: { providers: { include: hashicorp/* } } }',
   'metrics: { perProvider: maybe }',
 ])('the JSON Schema rejects the configuration `%s`, as the mirror does', (yaml) => {
-  expect(sections.safeParse(withHostMaps(parse(yaml))).success).toBe(false)
+  expect(sections.safeParse(convertHostListsToMaps(parse(yaml))).success).toBe(false)
   expect(problemsOf(parse(yaml))).not.toEqual([])
 })

@@ -1,4 +1,4 @@
-import { listMetrics } from '../server/monitoring/metric-names.ts'
+import { listMirrorMetrics } from '../server/monitoring/metric-names.ts'
 
 const START = '<!-- metrics: written by `npm run docs` -->\n'
 const END = '<!-- end of metrics -->'
@@ -8,7 +8,7 @@ export function renderMonitoringPage(page: string): string {
   const [before = '', rest = ''] = page.split(START)
   const [, after] = rest.split(END)
   if (after === undefined) throw new Error('docs/monitoring.md has lost the marks around its table')
-  const rows = listMetrics().map(({ name, type, labels, help }) => {
+  const rows = listMirrorMetrics().map(({ name, type, labels, help }) => {
     const named = labels.map((label) => `\`${label}\``).join(', ')
     return `| \`${name}\` | ${type} | ${named} | ${help} |\n`
   })

@@ -1,30 +1,38 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { formatFigures, parseFigures, replaceSections, replaceSummary } from '../bench/report.ts'
-import { told } from '../bench/row.ts'
+import {
+  formatPerformancePage,
+  mergeReportSections,
+  parsePerformancePage,
+  replacePerformanceSummary,
+} from '../bench/report.ts'
+import { rowWithoutTarget } from '../bench/row.ts'
 
 const read = (page: string): string => readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8')
-const sections = parseFigures(read('internals/performance-figures.md'))
+const sections = parsePerformancePage(read('internals/performance-figures.md'))
 
 test('both performance pages match what the benchmark generates from the recorded figures', () => {
-  expect(formatFigures(sections)).toBe(read('internals/performance-figures.md'))
-  expect(replaceSummary(read('comparison.md'), sections)).toBe(read('comparison.md'))
+  expect(formatPerformancePage(sections)).toBe(read('internals/performance-figures.md'))
+  expect(replacePerformanceSummary(read('comparison.md'), sections)).toBe(read('comparison.md'))
 })
 
 test('measuring one benchmark section again leaves the other sections unchanged', () => {
-  const start = { title: 'Startup', method: 'Again.', rows: [told('a | b', '1 s')] }
-  const written = parseFigures(formatFigures(replaceSections(sections, [start])))
+  const start = { title: 'Startup', method: 'Again.', rows: [rowWithoutTarget('a | b', '1 s')] }
+  const written = parsePerformancePage(formatPerformancePage(mergeReportSections(sections, [start])))
   expect(written).toEqual(sections.map((each) => (each.title === 'Startup' ? start : each)))
 })
 
 test('the sizing table is computed from the benchmark "A morning of CI"', () => {
   const rows = [
-    told('archives of one `init`', '50 MB'),
-    told('cached, `init`s', '500 per minute'),
-    told('cached, CPU time per `init`', '100 ms [90..110]'),
-    told('cached, peak memory', '150 MB'),
-    told('cold, peak memory', '200 MB'),
+    rowWithoutTarget('archives of one `init`', '50 MB'),
+    rowWithoutTarget('cached, `init`s', '500 per minute'),
+    rowWithoutTarget('cached, CPU time per `init`', '100 ms [90..110]'),
+    rowWithoutTarget('cached, peak memory', '150 MB'),
+    rowWithoutTarget('cold, peak memory', '200 MB'),
   ]
-  const page = replaceSummary('', replaceSections(sections, [{ title: 'A morning of CI', method: '', rows }]))
+  const page = replacePerformanceSummary(
+    '',
+    mergeReportSections(sections, [{ title: 'A morning of CI', method: '', rows }]),
+  )
   expect(page).toContain('| 13000 | 2600 | 25 Gbit/s | 7 | 7 x 256 MiB |')
 })

@@ -11,7 +11,7 @@ import { freePort } from '../fixtures/free-port.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { BASE_ENV } from '../programs.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const NOT_CLONED = ['node_modules', 'data', 'build', 'dist', '.git', 'test', 'coverage', 'config.yaml']
@@ -35,7 +35,7 @@ test.skipIf(terraformAvailable() === undefined)(
     expect(testRegistry).toBe('npm run origin\n')
     await using origin = await startOrigin({ hosts: ['registry.terraform.io'] })
     await origin.publish({ provider: 'hashicorp/null', version: '3.2.4' })
-    await using directory = await makeTempFolder()
+    await using directory = await createTempDirectory()
     const sandbox = await clone(directory.path, origin)
     // Commands of one terminal run in one shell, so they share variables and the working directory.
     const terminal = adapt(`${project}\n${client}`, sandbox)

@@ -6,30 +6,35 @@ import { join } from 'node:path'
 import { MirrorError } from '../../src/base/errors.ts'
 import type { BlobStore } from '../../src/server/store/blob-store.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
-import { askModule, type ModuleCall, moduleCalls, recommendedConfig } from '../fixtures/module-client.ts'
+import {
+  formatModuleCalls,
+  recommendedCliConfig,
+  requestModuleDownload,
+  type TestModuleCall,
+} from '../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { zipArchive } from '../fixtures/origin/provider-archive.ts'
+import { createZipArchive } from '../fixtures/origin/provider-archive.ts'
 import { fileReply } from '../fixtures/origin/reply.ts'
 import { createWorkspace, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { createTestAuthority, type TestAuthority } from '../fixtures/tls-fixture.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
+import { createTestCa, type TestCa } from '../fixtures/tls-fixture.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
 
 /** The registry that the page's examples are about. */
-export const HOST = 'registry.acme.example'
+export const EXAMPLE_REGISTRY_HOST = 'registry.acme.example'
 /** A registry on the same server that requires a token, which the mirror does not have. */
-export const PRIVATE_HOST = 'private.acme.example'
+export const PRIVATE_REGISTRY_HOST = 'private.acme.example'
 /** A separate registry on the same server, because a rate limit delays all requests to its host. */
-export const LIMITED_HOST = 'limited.acme.example'
+export const RATE_LIMITED_HOST = 'limited.acme.example'
 /** A registry whose certificate is not trusted. */
 export const UNTRUSTED_HOST = 'untrusted.acme.example'
 
 /** A module with the versions 1.0.0 and 1.1.0. The sealed mirror has cached only the first. */
-export const SEALED_MODULE = `${HOST}/acme/module-sealed/aws`
+export const SEALED_MIRROR_MODULE = `${EXAMPLE_REGISTRY_HOST}/acme/module-sealed/aws`
 
 const DAY_MS = 86_400_000
 
 /** The servers that all scenarios share: an origin, several mirrors of it, and broken servers. */
-export interface Stage extends AsyncDisposable {
+export interface TroubleshootingSetup extends AsyncDisposable {
   readonly origin: TestOrigin
   readonly mirror: TestMirror
   /** Sealed, and empty except for one version of `SEALED_MIRROR_MODULE`. */
@@ -41,7 +46,7 @@ export interface Stage extends AsyncDisposable {
   /** Uses plain http, and queries the origin for every version list. */
   readonly plain: TestMirror
   /** Base URLs of servers that are not mirrors, by their defect. */
-  readonly brokenServers: Record<Imposter, string>
+  readonly brokenServers: Record<BrokenServerKind, string>
   /** The CA certificates of all these servers. */
   readonly caPem: string
   /** Resources that scenarios open. They are closed with the setup. */
@@ -51,18 +56,22 @@ export interface Stage extends AsyncDisposable {
 }
 
 /** What is wrong with a server in the mirror's place. */
-export type Imposter = (typeof BROKEN_SERVER_KINDS)[number]
+export type BrokenServerKind = (typeof BROKEN_SERVER_KINDS)[number]
 const BROKEN_SERVER_KINDS = [
   ...(['expired', 'notYetValid', 'otherName', 'hangsUp'] as const),
   ...(['html', 'plainText', 'login', 'forbidden', 'altered', 'silent', 'torn'] as const),
 ] as const
 
 /** The caller must dispose of the result. */
-export async function openStage(): Promise<Stage> {
+export async function startTroubleshootingSetup(): Promise<TroubleshootingSetup> {
   await using opened = new AsyncDisposableStack()
-  const ca = await createTestAuthority()
+  const ca = await createTestCa()
   const origin = opened.use(
-    await startOrigin({ ca, hosts: [HOST, PRIVATE_HOST, LIMITED_HOST], tokens: { [PRIVATE_HOST]: 'a-token' } }),
+    await startOrigin({
+      ca,
+      hosts: [EXAMPLE_REGISTRY_HOST, PRIVATE_REGISTRY_HOST, RATE_LIMITED_HOST],
+      tokens: { [PRIVATE_REGISTRY_HOST]: 'a-token' },
+    }),
   )
   const start = async (config = {}, more = {}) => {
     const log = { format: 'text', level: 'info' }
@@ -73,7 +82,7 @@ export async function openStage(): Promise<Stage> {
   const full = await start({}, { wrapBlobs: withoutSpace })
   const guarded = await start({ auth: {} })
   const plain = await start({ listen: { port: 0, tls: 'off' }, freshness: { versions: '0s' } })
-  const brokenServers = {} as Record<Imposter, string>
+  const brokenServers = {} as Record<BrokenServerKind, string>
   for (const kind of BROKEN_SERVER_KINDS) brokenServers[kind] = await startBrokenServer(kind, { authority: ca, opened })
   const mirrors = [mirror, sealed, full, guarded, plain]
   const resources = opened.move()
@@ -87,29 +96,32 @@ export async function openStage(): Promise<Stage> {
 }
 
 /** The path of a module archive at the origin. */
-export const MODULE_FILES = '/files/module.zip'
+export const MODULE_ARCHIVE_PATH = '/files/module.zip'
 
 /** Returns the directory of a stopped mirror that has cached `SEALED_MIRROR_MODULE`. */
 async function prepareCachedModule(opened: AsyncDisposableStack, origin: TestOrigin): Promise<string> {
-  const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# a module\n') })
-  origin.page(HOST, MODULE_FILES, fileReply(body, sha256))
+  const { body, sha256 } = await createZipArchive({ 'main.tf': Buffer.from('# a module\n') })
+  origin.page(EXAMPLE_REGISTRY_HOST, MODULE_ARCHIVE_PATH, fileReply(body, sha256))
   for (const version of ['1.0.0', '1.1.0']) {
-    origin.publishModule({ module: SEALED_MODULE, version, location: MODULE_FILES })
+    origin.publishModule({ module: SEALED_MIRROR_MODULE, version, location: MODULE_ARCHIVE_PATH })
   }
-  const { path } = opened.use(await makeTempFolder())
+  const { path } = opened.use(await createTempDirectory())
   await using online = await startMirror({ origin, directory: path })
-  await askModule(online, SEALED_MODULE, '1.0.0')
+  await requestModuleDownload(online, SEALED_MIRROR_MODULE, '1.0.0')
   return path
 }
 
 /** Causes one failure, and returns the client options that run into it. */
-export type Trouble = (setup: Stage, source: string) => Promise<Partial<ClientOptions>> | Partial<ClientOptions>
+export type FailureScenario = (
+  setup: TroubleshootingSetup,
+  source: string,
+) => Promise<Partial<ScenarioClientOptions>> | Partial<ScenarioClientOptions>
 
 /** What a client requests, and how. Everything else is as in the quick start. */
-export interface ClientOptions {
+export interface ScenarioClientOptions {
   readonly source: string
   /** Called instead of requiring the provider `source`, through a `host` block beside the network mirror. */
-  readonly module?: ModuleCall
+  readonly module?: TestModuleCall
   readonly version?: string
   /** Base URL of the network mirror. Default: that of `setup.mirror`. */
   readonly url?: string
@@ -125,16 +137,17 @@ export interface ClientOptions {
 }
 
 /** Runs the real CLI and returns its output. */
-export async function runClient(setup: Stage, options: ClientOptions): Promise<string> {
+export async function runScenarioClient(setup: TroubleshootingSetup, options: ScenarioClientOptions): Promise<string> {
   const { source, module, version, url = setup.mirror.baseUrl, commands = [['init']] } = options
   const base = url.replace(/providers\/$/, '')
   await using workspace = await createWorkspace({
     providers: module ? {} : { widget: { source, ...(version === undefined ? {} : { version }) } },
-    cliConfig: options.cliConfig ?? (module ? recommendedConfig(base, HOST) : networkMirrorConfig(url)),
+    cliConfig:
+      options.cliConfig ?? (module ? recommendedCliConfig(base, EXAMPLE_REGISTRY_HOST) : networkMirrorConfig(url)),
     caPem: options.caPem ?? setup.caPem,
     env: options.env ?? {},
   })
-  if (module !== undefined) await writeFile(join(workspace.dir, 'main.tf'), moduleCalls({ net: module }))
+  if (module !== undefined) await writeFile(join(workspace.dir, 'main.tf'), formatModuleCalls({ net: module }))
   if (options.lockFile !== undefined) await writeFile(join(workspace.dir, '.terraform.lock.hcl'), options.lockFile)
   let output = ''
   for (const args of commands) output += (await workspace.run(args)).output
@@ -154,11 +167,11 @@ function withoutSpace(blobs: BlobStore): BlobStore {
 }
 
 interface BrokenServerParts {
-  readonly authority: TestAuthority
+  readonly authority: TestCa
   readonly opened: AsyncDisposableStack
 }
 
-async function startBrokenServer(kind: Imposter, { authority, opened }: BrokenServerParts): Promise<string> {
+async function startBrokenServer(kind: BrokenServerKind, { authority, opened }: BrokenServerParts): Promise<string> {
   const names = kind === 'otherName' ? ['mirror.acme.example'] : ['localhost', '127.0.0.1']
   const certificate = await authority.issue(names, validityOf(kind))
   const server = createServer(certificate, (request, response) => {
@@ -179,14 +192,14 @@ async function startBrokenServer(kind: Imposter, { authority, opened }: BrokenSe
   return `https://localhost:${(server.address() as AddressInfo).port}/providers/`
 }
 
-function validityOf(kind: Imposter) {
+function validityOf(kind: BrokenServerKind) {
   const at = (days: number) => new Date(Date.now() + days * DAY_MS)
   if (kind === 'expired') return { notBefore: at(-90), notAfter: at(-1) }
   if (kind === 'notYetValid') return { notBefore: at(1), notAfter: at(90) }
   return undefined
 }
 
-function getResponse(kind: Imposter, url: string): { status?: number; type?: string; body: string } {
+function getResponse(kind: BrokenServerKind, url: string): { status?: number; type?: string; body: string } {
   if (kind === 'login') return { status: 401, body: '{}' }
   if (kind === 'forbidden') return { status: 403, type: 'text/html', body: '<h1>Access denied</h1>' }
   if (kind === 'html') return { type: 'text/html', body: '<h1>Sign in to the network</h1>' }

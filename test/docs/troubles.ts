@@ -1,24 +1,26 @@
 import { freePort } from '../fixtures/free-port.ts'
-import { createOriginKey } from '../fixtures/origin/origin-key.ts'
+import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
 import { CURRENT_PLATFORM, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { MODULE_TROUBLES } from './module-troubles.ts'
+import { MODULE_FAILURE_SCENARIOS } from './module-troubles.ts'
 import {
-  HOST,
-  LIMITED_HOST,
-  PRIVATE_HOST,
-  runClient,
-  type Stage,
-  type Trouble,
+  EXAMPLE_REGISTRY_HOST,
+  type FailureScenario,
+  PRIVATE_REGISTRY_HOST,
+  RATE_LIMITED_HOST,
+  runScenarioClient,
+  type TroubleshootingSetup,
   UNTRUSTED_HOST,
 } from './trouble-stage.ts'
 
 /** Blocks the Internet with a dead proxy, which also prevents DNS lookups outside this machine. */
-const airGappedEnv = ({ brokenServers }: Stage) => ({ HTTPS_PROXY: new URL(brokenServers.hangsUp).origin })
+const airGappedEnv = ({ brokenServers }: TroubleshootingSetup) => ({
+  HTTPS_PROXY: new URL(brokenServers.hangsUp).origin,
+})
 const OTHER_PLATFORM = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'darwin_arm64'
 
 /** Everything that docs/troubleshooting.md explains, by the name in its row there. */
-export const TROUBLES: Readonly<Record<string, Trouble>> = {
-  ...MODULE_TROUBLES,
+export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
+  ...MODULE_FAILURE_SCENARIOS,
   'unknown-authority': ({ origin }) => ({ caPem: origin.key.asciiArmor }),
   'expired-certificate': ({ brokenServers }) => ({ url: brokenServers.expired }),
   'wrong-clock': ({ brokenServers }) => ({ url: brokenServers.notYetValid }),
@@ -58,7 +60,7 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
     await setup.origin.publish({ provider: source, version: '1.0.0', platforms: [OTHER_PLATFORM] })
     return {}
   },
-  'port-in-address': () => ({ source: `${HOST}:8443/acme/widget` }),
+  'port-in-address': () => ({ source: `${EXAMPLE_REGISTRY_HOST}:8443/acme/widget` }),
   'sealed-not-cached': ({ sealed }) => ({ url: sealed.baseUrl }),
 
   'origin-down': (setup, source) => {
@@ -74,11 +76,11 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
     return {}
   },
   'rate-limit': ({ origin }) => {
-    origin.fault({ host: LIMITED_HOST }, { status: 429, headers: { 'retry-after': '30' } })
-    return { source: `${LIMITED_HOST}/acme/widget` }
+    origin.fault({ host: RATE_LIMITED_HOST }, { status: 429, headers: { 'retry-after': '30' } })
+    return { source: `${RATE_LIMITED_HOST}/acme/widget` }
   },
   'origin-untrusted': () => ({ source: `${UNTRUSTED_HOST}/acme/widget` }),
-  'origin-wants-token': () => ({ source: `${PRIVATE_HOST}/acme/widget` }),
+  'origin-wants-token': () => ({ source: `${PRIVATE_REGISTRY_HOST}/acme/widget` }),
   'origin-html': (setup, source) => {
     setup.origin.fault({ provider: withoutHost(source) }, { status: 200, body: '<html>', contentType: 'text/html' })
     return {}
@@ -91,7 +93,7 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
   },
 
   'bad-signature': async (setup, source) => {
-    const key = await createOriginKey()
+    const key = await createOriginSigningKey()
     await setup.origin.publish({ provider: source, version: '1.0.0', key, listedKeys: [setup.origin.key] })
     return {}
   },
@@ -134,13 +136,13 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
 }
 
 /** Returns the client's output. Each scenario has its own provider, so that scenarios do not interfere. */
-export async function makeTrouble(setup: Stage, name: string): Promise<string> {
-  const source = `${HOST}/acme/${name}`
-  const options = await TROUBLES[name]?.(setup, source)
-  return runClient(setup, { source, ...options })
+export async function runFailureScenario(setup: TroubleshootingSetup, name: string): Promise<string> {
+  const source = `${EXAMPLE_REGISTRY_HOST}/acme/${name}`
+  const options = await FAILURE_SCENARIOS[name]?.(setup, source)
+  return runScenarioClient(setup, { source, ...options })
 }
 
 /** The test origin's faults omit the host for providers of its first host. */
 function withoutHost(source: string): string {
-  return source.replace(`${HOST}/`, '')
+  return source.replace(`${EXAMPLE_REGISTRY_HOST}/`, '')
 }

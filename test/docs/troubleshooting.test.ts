@@ -7,11 +7,11 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { silentLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { startServer } from '../../src/server/startup/server.ts'
-import { gitHttpBackend } from '../fixtures/origin/git-host.ts'
-import { CLIENT, terraformAvailable } from '../fixtures/terraform-cli.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
-import { openStage, type Stage } from './trouble-stage.ts'
-import { makeTrouble, TROUBLES } from './troubles.ts'
+import { findGitHttpBackend } from '../fixtures/origin/git-host.ts'
+import { CLIENT_UNDER_TEST, terraformAvailable } from '../fixtures/terraform-cli.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { startTroubleshootingSetup, type TroubleshootingSetup } from './trouble-stage.ts'
+import { FAILURE_SCENARIOS, runFailureScenario } from './troubles.ts'
 
 /** A row of the page: what clients print in one scenario. */
 interface Row {
@@ -23,7 +23,7 @@ interface Row {
 const page = readFileSync(new URL('../../docs/troubleshooting.md', import.meta.url), 'utf8')
 const rows = [...page.matchAll(/^\| <!-- run: ([\w-]+) --> (.*?) \| /gm)].map(([, trouble = '', cell = '']): Row => {
   const [terraform = '', tofu = terraform] = cell.split('OpenTofu:')
-  const messages = CLIENT?.product === 'OpenTofu' ? tofu : terraform
+  const messages = CLIENT_UNDER_TEST?.product === 'OpenTofu' ? tofu : terraform
   return { trouble, quotations: [...messages.matchAll(/`(.+?)`/g)].flatMap(([, text = '']) => text) }
 })
 
@@ -85,23 +85,23 @@ const LOGGED: Readonly<Record<string, string>> = {
 
 test('docs/troubleshooting.md explains exactly the failures that these tests reproduce', () => {
   const names = [...explained.map(({ trouble }) => trouble), ...Object.keys(LOGGED)]
-  expect(new Set(names)).toEqual(new Set(Object.keys(TROUBLES)))
+  expect(new Set(names)).toEqual(new Set(Object.keys(FAILURE_SCENARIOS)))
   expect(rows.length).toBeGreaterThan(30)
 })
 
-const ready = [terraformAvailable(), gitHttpBackend()].every((program) => program !== undefined)
+const ready = [terraformAvailable(), findGitHttpBackend()].every((program) => program !== undefined)
 
 describe.skipIf(!ready)('the messages in docs/troubleshooting.md', () => {
-  let setup: Stage
+  let setup: TroubleshootingSetup
   const output = new Map<string, string>()
 
   beforeAll(async () => {
-    setup = await openStage()
+    setup = await startTroubleshootingSetup()
     // Clients mostly wait between retries, so four run concurrently.
-    const waiting = Object.keys(TROUBLES)
+    const waiting = Object.keys(FAILURE_SCENARIOS)
     const work = async () => {
       for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
-        output.set(name, await makeTrouble(setup, name))
+        output.set(name, await runFailureScenario(setup, name))
       }
     }
     await Promise.all([work(), work(), work(), work()])
@@ -127,7 +127,7 @@ describe('the startup errors in docs/troubleshooting.md', () => {
   const lines: string[] = []
 
   beforeAll(async () => {
-    await using directory = await makeTempFolder()
+    await using directory = await createTempDirectory()
     const start = async (yaml: string): Promise<AsyncDisposable> => {
       await writeFile(join(directory.path, 'config.yaml'), yaml)
       const config = await loadConfig({ set: [], cwd: directory.path, env: {} })

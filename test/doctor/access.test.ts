@@ -2,50 +2,58 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
-import type { ExaminationOptions } from '../../src/doctor/examination.ts'
+import type { DiagnosticsOptions } from '../../src/doctor/examination.ts'
 import { findHealthProblem } from '../../src/server/startup/health-check.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { operate } from '../fixtures/git-stage.ts'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
-import { bothServicesConfig, recommendedConfig } from '../fixtures/module-client.ts'
+import { runAdminCommand } from '../fixtures/git-stage.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { providerAndModuleHostBlock, recommendedCliConfig } from '../fixtures/module-client.ts'
 import type { TestOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { credentialsConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { IssuerKey, identityEntry } from '../server/access/issuer.ts'
-import { as, HOST, startTeamsOrigin, tokenEntry, tokenOf, twoTeams } from '../server/access/two-teams.ts'
-import { startOddFront } from './odd-front.ts'
-import { createPatient, type Findings, type More, type Patient } from './patient.ts'
+import { createIdentityConfig, TestJwtSigningKey } from '../server/access/issuer.ts'
+import {
+  createTokenConfig,
+  getTestToken,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+  withTestToken,
+} from '../server/access/two-teams.ts'
+import { startRewritingProxy } from './odd-front.ts'
+import { createDoctorFixture, type DoctorConfigOverrides, type DoctorFixture, type DoctorReport } from './patient.ts'
 
-const RED = tokenOf('red')
-const key = new IssuerKey()
+const RED = getTestToken('red')
+const key = new TestJwtSigningKey()
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 /** The mirror's directory, and the directory of a client without the mirror's configuration. */
-let server: Patient
-let laptop: Patient
+let server: DoctorFixture
+let laptop: DoctorFixture
 
 function settings(auth: object = {}) {
-  const tokens = { expired: tokenEntry('expired', { policy: 'red', expires: '2090-01-01' }) }
-  const teams = twoTeams({ identities: [identityEntry(origin)], tokens, ...auth })
-  return { ...teams, defaultOrigin: HOST, archives: { maxSize: '100MB' } }
+  const tokens = { expired: createTokenConfig('expired', { policy: 'red', expires: '2090-01-01' }) }
+  const teams = twoTeamsConfig({ identities: [createIdentityConfig(origin)], tokens, ...auth })
+  return { ...teams, defaultOrigin: SHARED_REGISTRY_HOST, archives: { maxSize: '100MB' } }
 }
 
 beforeAll(async () => {
-  origin = opened.use(await startTeamsOrigin(['1.0.0']))
+  origin = opened.use(await startTwoTeamsOrigin(['1.0.0']))
   key.publishAt(origin)
-  server = opened.use(await createPatient(origin))
-  laptop = opened.use(await createPatient(origin))
+  server = opened.use(await createDoctorFixture(origin))
+  laptop = opened.use(await createDoctorFixture(origin))
   mirror = opened.use(await startMirror({ origin, directory: server.directory, config: settings() }))
-  for (const team of ['blue', 'red']) await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', as(team))
+  for (const team of ['blue', 'red'])
+    await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', withTestToken(team))
   await mirror.index('red/widget', { headers: { authorization: `Bearer ${key.jwt()}` } })
 })
 afterAll(() => opened.disposeAsync())
 
-type Options = Partial<ExaminationOptions> & { token?: string; client?: string }
+type Options = Partial<DiagnosticsOptions> & { token?: string; client?: string }
 
 /** Every run also asserts that no token or signed link is shown. */
-async function examine({ token, client, env, ...options }: Options, fixture = server): Promise<Findings> {
+async function examine({ token, client, env, ...options }: Options, fixture = server): Promise<DoctorReport> {
   const trust = { SSL_CERT_FILE: join(mirror.dataDir, 'trust/ca.pem'), SSL_CERT_DIR: join(laptop.directory, 'none') }
   if (client !== undefined) await fixture.write('cli.tfrc', client)
   const findings = await fixture.runDoctor({
@@ -76,9 +84,11 @@ describe('a healthy mirror with authentication', () => {
   })
 
   test('hints at --modules in "list", and at named policies in "policy"', async () => {
-    await mirror.request(`/v1/modules/${HOST}/red/net/aws/1.0.0/download`, as('red'))
-    await expect.poll(async () => (await operate(mirror, 'list')).stderr).toContain('cached modules: 1; --modules')
-    expect((await operate(mirror, 'policy')).stderr).toContain('"terramirror policy red"')
+    await mirror.request(`/v1/modules/${SHARED_REGISTRY_HOST}/red/net/aws/1.0.0/download`, withTestToken('red'))
+    await expect
+      .poll(async () => (await runAdminCommand(mirror, 'list')).stderr)
+      .toContain('cached modules: 1; --modules')
+    expect((await runAdminCommand(mirror, 'policy')).stderr).toContain('"terramirror policy red"')
   })
 
   test('passes the health check and serves the operator commands', async () => {
@@ -89,7 +99,7 @@ describe('a healthy mirror with authentication', () => {
     })
     expect(await findHealthProblem(config)).toBeUndefined()
     for (const line of ['list', 'stats', 'origins', 'verify', 'show red/widget', 'explain red/widget 1.0.0']) {
-      expect(await operate(mirror, ...line.split(' ')), line).toMatchObject({ code: 0 })
+      expect(await runAdminCommand(mirror, ...line.split(' ')), line).toMatchObject({ code: 0 })
     }
   })
 })
@@ -99,13 +109,13 @@ describe("doctor's token checks", () => {
     ['revoked', /which is revoked.*\n.*rejects it: the token was revoked/],
     ['foreign', /not in auth.tokens.*\n.*rejects it: this mirror does not know/],
   ])('report that both the configuration and the running mirror reject a %s token', async (name, reason) => {
-    const problems = (await examine({ token: tokenOf(name) })).linesStartingWith('problem token')
+    const problems = (await examine({ token: getTestToken(name) })).linesStartingWith('problem token')
     expect(problems).toMatch(reason)
     expect(problems).not.toContain('run this with')
   })
 
   test('warn two weeks before a token expires, and report a problem once it has expired', async () => {
-    const at = (day: string) => examine({ token: tokenOf('expired'), now: () => new Date(day) })
+    const at = (day: string) => examine({ token: getTestToken('expired'), now: () => new Date(day) })
     expect((await at('2089-12-18')).linesStartingWith('warning tokens')).toBe('')
     expect((await at('2089-12-20')).linesStartingWith('warning tokens')).toContain(
       'auth.tokens.expired expires at 2090-01-02',
@@ -123,7 +133,7 @@ describe("doctor's token checks", () => {
 
   test('test the token behind a reverse proxy that forwards only /providers/', async () => {
     await using plain = await startMirror({ origin, config: { ...settings(), listen: { port: 0, tls: 'off' } } })
-    await using proxy = await startOddFront(plain.url, (response) => {
+    await using proxy = await startRewritingProxy(plain.url, (response) => {
       if (!response.path.startsWith('/providers/'))
         Object.assign(response, { status: 404, headers: {}, body: Buffer.of() })
     })
@@ -146,19 +156,21 @@ describe("doctor's token checks", () => {
     expect((await examine({ token: 'planted' })).linesStartingWith('problem token')).toContain(
       'treats its holder as anonymous',
     )
-    const findings = await examine({ client: recommendedConfig(mirror.url) + credentialsConfig(HOST, 'planted') })
+    const findings = await examine({
+      client: recommendedCliConfig(mirror.url) + credentialsConfig(SHARED_REGISTRY_HOST, 'planted'),
+    })
     expect(findings.warningsAndProblems).toEqual([])
     expect(findings.linesStartingWith('ok token of')).toContain(
-      `anonymous caller, its holder would see the providers ${HOST}/acme/*;`,
+      `anonymous caller, its holder would see the providers ${SHARED_REGISTRY_HOST}/acme/*;`,
     )
   })
 })
 
 test('doctor and stats report a rejected reload, a revoked token that still works, and a pending restart', async () => {
-  await using fixture = await createPatient(origin)
-  const config = { ...twoTeams(), admin: { listen: { port: await freePort() } } }
+  await using fixture = await createDoctorFixture(origin)
+  const config = { ...twoTeamsConfig(), admin: { listen: { port: await freePort() } } }
   await using running = await startMirror({ origin, directory: fixture.directory, config })
-  const revoking = { ...config, ...twoTeams({ tokens: { red: tokenEntry('red', { revoked: true }) } }) }
+  const revoking = { ...config, ...twoTeamsConfig({ tokens: { red: createTokenConfig('red', { revoked: true }) } }) }
   const diagnose = () => examine({ token: RED, baseUrl: new URL(running.url) }, fixture)
   await running.reload({ ...config, mode: 'sealed' })
   await running.reload({ ...revoking, mode: 'sealed', upstream: { caFile: './missing' } })
@@ -166,14 +178,19 @@ test('doctor and stats report a rejected reload, a revoked token that still work
   expect(findings.linesStartingWith('problem reload')).toContain('upstream.caFile')
   expect(findings.linesStartingWith('warning reload')).toContain('changes to mode')
   expect(findings.linesStartingWith('problem token')).toContain('accepts it, although the configuration rejects it')
-  expect((await operate(running, 'stats')).stdout).toMatch(/last reload +REJECTED.*\n.*caFile.*\nneeds restart +mode/)
+  expect((await runAdminCommand(running, 'stats')).stdout).toMatch(
+    /last reload +REJECTED.*\n.*caFile.*\nneeds restart +mode/,
+  )
   await running.reload(revoking)
   expect((await diagnose()).all.filter(({ check }) => check === 'reload')).toMatchObject([{ verdict: 'ok' }])
 })
 
 describe("doctor's JWT checks", () => {
   test('report which providers the job with this JWT may use', async () => {
-    const findings = await examine({ token: key.jwt(), providers: [`${HOST}/red/widget`, `${HOST}/blue/widget`] })
+    const findings = await examine({
+      token: key.jwt(),
+      providers: [`${SHARED_REGISTRY_HOST}/red/widget`, `${SHARED_REGISTRY_HOST}/blue/widget`],
+    })
     expect(findings.linesStartingWith('ok token of')).toMatch(
       /identity ci, and the JWT is valid\n.*this job would see.*\n.*may use/,
     )
@@ -193,15 +210,15 @@ describe("doctor's JWT checks", () => {
   })
 
   test('report an invalid signature, and list no access for that JWT', async () => {
-    const findings = await examine({ token: new IssuerKey().jwt({}, { kid: key.id }) })
+    const findings = await examine({ token: new TestJwtSigningKey().jwt({}, { kid: key.id }) })
     expect(findings.linesStartingWith('problem token')).toMatch(/identity ci, but .* signature is not valid/)
     expect(findings.linesStartingWith('ok token of')).toBe('')
   })
 })
 
 describe('doctor on a mirror that has never run', () => {
-  async function examineNew(more: More): Promise<Findings> {
-    await using fixture = await createPatient(origin, { ...settings(), ...more })
+  async function examineNew(more: DoctorConfigOverrides): Promise<DoctorReport> {
+    await using fixture = await createDoctorFixture(origin, { ...settings(), ...more })
     const findings = await fixture.runDoctor({ env: { TERRAMIRROR_TOKEN: key.jwt() }, providers: [] })
     expect(await readdir(fixture.directory)).toEqual(['config.yaml', 'origin-ca.pem'])
     return findings
@@ -213,7 +230,7 @@ describe('doctor on a mirror that has never run', () => {
     const keys = await laptop.write('keys.json', JSON.stringify(key.keySet))
     const withFile = await examineNew({
       mode: 'sealed',
-      ...settings({ identities: [identityEntry(origin, { keys })] }),
+      ...settings({ identities: [createIdentityConfig(origin, { keys })] }),
     })
     expect(withFile.linesStartingWith('ok token of')).toContain('the JWT is valid')
     expect(origin.requests).toEqual([])
@@ -233,20 +250,31 @@ describe('doctor on a mirror that has never run', () => {
       expect.stringContaining('git.test is not in "git"'),
     ])
     expect(findings.linesStartingWith('ok policies.public')).toContain(
-      `the providers ${HOST}/acme/* that are also in registry.terraform.io/hashicorp/*, */acme/* except */*/old; the modules ${HOST}/acme/*/*; no version younger than 3d`,
+      `the providers ${SHARED_REGISTRY_HOST}/acme/* that are also in registry.terraform.io/hashicorp/*, */acme/* except */*/old; the modules ${SHARED_REGISTRY_HOST}/acme/*/*; no version younger than 3d`,
     )
   })
 })
 
 describe("doctor's check of client credentials", () => {
   const withToken = () => networkMirrorConfig(mirror.baseUrl) + credentialsConfig(new URL(mirror.url).host, RED)
-  const env = { [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: RED }
+  const env = { [`TF_TOKEN_${SHARED_REGISTRY_HOST.replaceAll('.', '_')}`]: RED }
 
   test.each<[string, () => Options]>([
     ['a credentials block', () => ({ client: withToken() })],
     ['user-info', () => ({ client: networkMirrorConfig(mirror.baseUrl.replace('//', `//me:${RED}@`)) })],
-    ['the path', () => ({ client: bothServicesConfig(`${mirror.url}t/${RED}/`) + credentialsConfig(HOST, 'other') })],
-    ['TF_TOKEN', () => ({ client: bothServicesConfig(mirror.url) + credentialsConfig(HOST, 'other'), env })],
+    [
+      'the path',
+      () => ({
+        client: providerAndModuleHostBlock(`${mirror.url}t/${RED}/`) + credentialsConfig(SHARED_REGISTRY_HOST, 'other'),
+      }),
+    ],
+    [
+      'TF_TOKEN',
+      () => ({
+        client: providerAndModuleHostBlock(mirror.url) + credentialsConfig(SHARED_REGISTRY_HOST, 'other'),
+        env,
+      }),
+    ],
   ])("finds the client's token in %s", async (_, options) => {
     const findings = await examine(options())
     expect(findings.warningsAndProblems).toEqual([])
@@ -255,10 +283,13 @@ describe("doctor's check of client credentials", () => {
 
   test.each<[string, () => Options]>([
     ['the label lacks the port', () => ({ client: withToken().replace(/:\d+" /, '" ') })],
-    [`has one for ${HOST}`, () => ({ client: withToken() + bothServicesConfig(mirror.url) })],
-    [`a token of the mirror is sent to ${HOST}`, () => ({ client: withToken() + credentialsConfig(HOST, RED) })],
+    [`has one for ${SHARED_REGISTRY_HOST}`, () => ({ client: withToken() + providerAndModuleHostBlock(mirror.url) })],
+    [
+      `a token of the mirror is sent to ${SHARED_REGISTRY_HOST}`,
+      () => ({ client: withToken() + credentialsConfig(SHARED_REGISTRY_HOST, RED) }),
+    ],
     ['_test: a token of the mirror is sent to', () => ({ client: withToken(), env })],
-    ['rejected in a path', () => ({ client: bothServicesConfig(`${mirror.url}t/${tokenOf('blue')}/`) })],
+    ['rejected in a path', () => ({ client: providerAndModuleHostBlock(`${mirror.url}t/${getTestToken('blue')}/`) })],
     ['/t/TOKEN/providers/', () => ({ client: networkMirrorConfig(`${mirror.url}t/${RED}/providers`) })],
   ])('reports misconfigured credentials with the message "%s"', async (text, options) => {
     expect((await examine(options())).warningsAndProblems.join('\n')).toContain(text)

@@ -2,13 +2,13 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { brotliCompressSync, gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { examine } from '../../src/doctor/examination.ts'
+import { runDiagnostics } from '../../src/doctor/examination.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { startTlsFront } from '../fixtures/tls-front.ts'
-import { type OddFront, type PassedAnswer, startOddFront } from './odd-front.ts'
-import { Findings } from './patient.ts'
+import { startReverseProxy } from '../fixtures/tls-front.ts'
+import { type ProxiedResponse, type RewritingProxy, startRewritingProxy } from './odd-front.ts'
+import { DoctorReport } from './patient.ts'
 
 const HOST = 'registry.example.test'
 
@@ -32,25 +32,25 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-async function examineBehind(proxy: Pick<OddFront, 'caPem'>, baseUrl: string): Promise<Findings> {
+async function examineBehind(proxy: Pick<RewritingProxy, 'caPem'>, baseUrl: string): Promise<DoctorReport> {
   const roots = join(mirror.directory, 'front-ca.pem')
   await writeFile(roots, proxy.caPem)
   const file = join(mirror.directory, 'config.yaml')
   const usual = { file, set: [], cwd: mirror.directory, env: { SSL_CERT_FILE: roots }, isOffline: true, providers: [] }
-  return new Findings(await examine({ ...usual, baseUrl: new URL(baseUrl) }))
+  return new DoctorReport(await runDiagnostics({ ...usual, baseUrl: new URL(baseUrl) }))
 }
 
-async function examineAltered(alter: (response: PassedAnswer) => void): Promise<Findings> {
-  await using proxy = await startOddFront(mirror.url, alter)
+async function examineAltered(alter: (response: ProxiedResponse) => void): Promise<DoctorReport> {
+  await using proxy = await startRewritingProxy(mirror.url, alter)
   return await examineBehind(proxy, proxy.url)
 }
 
-const setBody = (response: PassedAnswer, body: Buffer, headers: Record<string, string> = {}) => {
+const setBody = (response: ProxiedResponse, body: Buffer, headers: Record<string, string> = {}) => {
   response.body = body
   response.headers = { ...response.headers, 'content-length': String(body.length), ...headers }
 }
-const isMetadata = ({ path }: PassedAnswer) => /\/providers\/.*\.json$/.test(path)
-const isArchive = ({ path }: PassedAnswer) => path.endsWith('.zip')
+const isMetadata = ({ path }: ProxiedResponse) => /\/providers\/.*\.json$/.test(path)
+const isArchive = ({ path }: ProxiedResponse) => path.endsWith('.zip')
 
 test('doctor accepts a reverse proxy that forwards responses unchanged', async () => {
   expect((await examineAltered(() => undefined)).warningsAndProblems).toEqual([])
@@ -64,11 +64,11 @@ test('doctor accepts a reverse proxy that compresses metadata with gzip', async 
 })
 
 test('doctor accepts a reverse proxy that strips its path prefix', async () => {
-  await using proxy = await startTlsFront({ prefix: '/mirrors/tf', target: mirror.url, redirectDiscovery: true })
+  await using proxy = await startReverseProxy({ prefix: '/mirrors/tf', target: mirror.url, redirectDiscovery: true })
   expect((await examineBehind(proxy, proxy.url)).warningsAndProblems).toEqual([])
 })
 
-const broken: readonly [string, (response: PassedAnswer) => void, RegExp][] = [
+const broken: readonly [string, (response: ProxiedResponse) => void, RegExp][] = [
   [
     'changes the media type of metadata',
     (response) => {
@@ -154,7 +154,7 @@ test('doctor accepts a gateway that does not expose /healthz', async () => {
 })
 
 test('doctor reports a reverse proxy that does not strip its path prefix', async () => {
-  await using proxy = await startOddFront(mirror.url, () => undefined)
+  await using proxy = await startRewritingProxy(mirror.url, () => undefined)
   const findings = await examineBehind(proxy, `${proxy.url}mirrors/tf/`)
   expect(findings.linesStartingWith('problem base URL')).toMatch(
     /receives \/mirrors\/tf\/ as part of each path.*remove \/mirrors\/tf\/ before/,
@@ -162,7 +162,7 @@ test('doctor reports a reverse proxy that does not strip its path prefix', async
 })
 
 test('doctor warns if service discovery is not reachable at the root of the host', async () => {
-  await using proxy = await startTlsFront({ prefix: '/mirrors/tf', target: mirror.url })
+  await using proxy = await startReverseProxy({ prefix: '/mirrors/tf', target: mirror.url })
   const findings = await examineBehind(proxy, proxy.url)
   expect(findings.linesStartingWith('warning base URL: service discovery')).toMatch(
     /returns 404.*Configure the proxy to redirect it/,

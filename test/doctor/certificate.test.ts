@@ -6,17 +6,22 @@ import 'reflect-metadata'
 import { ExtendedKeyUsage } from '@peculiar/x509'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { createOddAuthority, type OddCertificate, type Oddity, rsa } from './odd-certificates.ts'
-import { createPatient, type Findings, type More } from './patient.ts'
+import {
+  type CertificateOverrides,
+  type CustomTestCertificate,
+  createCustomTestCa,
+  rsaKeyAlgorithm,
+} from './odd-certificates.ts'
+import { createDoctorFixture, type DoctorConfigOverrides, type DoctorReport } from './patient.ts'
 
 const NAME = 'mirror.example.test'
 
 let origin: TestOrigin
-let ca: OddCertificate
+let ca: CustomTestCertificate
 
 beforeAll(async () => {
   origin = await startOrigin()
-  ca = await createOddAuthority()
+  ca = await createCustomTestCa()
 })
 afterAll(() => origin[Symbol.asyncDispose]())
 
@@ -24,10 +29,10 @@ afterAll(() => origin[Symbol.asyncDispose]())
 async function examineFiles(
   files: { cert: string; key: string },
   root: string | undefined,
-  more: More = {},
-): Promise<Findings> {
+  more: DoctorConfigOverrides = {},
+): Promise<DoctorReport> {
   const tls = { certFile: './tls.crt', keyFile: './tls.key' }
-  await using fixture = await createPatient(origin, {
+  await using fixture = await createDoctorFixture(origin, {
     ...{ listen: { port: await freePort(), tls }, publicUrl: `https://${NAME}/`, mode: 'sealed' },
     ...more,
   })
@@ -37,7 +42,7 @@ async function examineFiles(
   return await fixture.runDoctor({ env })
 }
 
-async function examineCertificate(overrides: Oddity): Promise<Findings> {
+async function examineCertificate(overrides: CertificateOverrides): Promise<DoctorReport> {
   const { pem, keyPem } = await ca.issue(overrides)
   return examineFiles({ cert: pem, key: keyPem }, ca.pem)
 }
@@ -64,7 +69,7 @@ describe("doctor's check of certificate files", () => {
     expect((await examineCertificate({ names: ['*.example.test'] })).linesStartingWith('ok certificate')).not.toBe('')
   })
 
-  const cases: readonly [string, Oddity, RegExp][] = [
+  const cases: readonly [string, CertificateOverrides, RegExp][] = [
     [
       'without subject alternative names',
       { names: [] },
@@ -92,15 +97,15 @@ describe("doctor's check of certificate files", () => {
       { usage: ExtendedKeyUsage.clientAuth },
       /problem certificate: .*may not be used for servers.*serverAuth/,
     ],
-    ['with an RSA key of 1024 bits', { key: rsa(1024) }, /warning certificate: .*only 1024 bits.*2048/],
-    ['with an RSA key of 768 bits', { key: rsa(768) }, /problem certificate: .*768 bits, which Go rejects/],
+    ['with an RSA key of 1024 bits', { key: rsaKeyAlgorithm(1024) }, /warning certificate: .*only 1024 bits.*2048/],
+    ['with an RSA key of 768 bits', { key: rsaKeyAlgorithm(768) }, /problem certificate: .*768 bits, which Go rejects/],
   ]
   test.each(cases)('reports a certificate %s', async (_, overrides, expected) => {
     expect((await examineCertificate(overrides)).warningsAndProblems.join('\n')).toMatch(expected)
   })
 
   test('reports a certificate that is signed with SHA-1', async () => {
-    const old = await createOddAuthority(rsa(2048, 'SHA-1'))
+    const old = await createCustomTestCa(rsaKeyAlgorithm(2048, 'SHA-1'))
     const { pem, keyPem } = await old.issue({})
     const findings = await examineFiles({ cert: pem, key: keyPem }, old.pem)
     expect(findings.linesStartingWith('problem certificate')).toMatch(
@@ -149,7 +154,7 @@ describe("doctor's check of the generated certificate", () => {
   const sealed = { mode: 'sealed' }
 
   test('reports that the certificate lacks the host name that clients use', async () => {
-    await using fixture = await createPatient(origin, sealed)
+    await using fixture = await createDoctorFixture(origin, sealed)
     const findings = await fixture.runDoctor({ baseUrl: new URL('https://mirror.corp.example/') })
     expect(findings.linesStartingWith('problem certificate')).toMatch(
       /clients use mirror\.corp\.example.*names: \[mirror\.corp\.example\]/,
@@ -162,7 +167,7 @@ describe("doctor's check of the generated certificate", () => {
     const names = ['localhost', '127.0.0.1', '::1']
     const made = await createCertificateAuthority(names, new Date())
     const pair = await issueServerCertificate(made.authority, names, new Date())
-    await using fixture = await createPatient(origin, { ...sealed, publicUrl: 'https://mirror.corp.example/' })
+    await using fixture = await createDoctorFixture(origin, { ...sealed, publicUrl: 'https://mirror.corp.example/' })
     await fixture.write('data/state/tls/ca.pem', made.authority.certificate.toString(), 0o644)
     await fixture.write('data/state/tls/server.pem', pair.certificate, 0o644)
     const findings = await fixture.runDoctor()
@@ -172,7 +177,7 @@ describe("doctor's check of the generated certificate", () => {
   })
 
   test('advises a restart for a certificate that is not valid yet, and accepts a name added later', async () => {
-    await using fixture = await createPatient(origin, { ...sealed, publicUrl: 'https://localhost/' })
+    await using fixture = await createDoctorFixture(origin, { ...sealed, publicUrl: 'https://localhost/' })
     const dataDir = join(fixture.directory, 'data')
     const start = async (names: string[], now = new Date()) => {
       const place = { dataDir, stateDir: join(dataDir, 'state'), listenHost: '::', log: silentLog(), now: () => now }
@@ -193,7 +198,7 @@ describe("doctor's check of the generated certificate", () => {
     const names = ['localhost', '127.0.0.1', '::1']
     const made = await createCertificateAuthority(names, new Date())
     const pair = await issueServerCertificate(made.authority, [...names, 'evil.example'], new Date())
-    await using fixture = await createPatient(origin, sealed)
+    await using fixture = await createDoctorFixture(origin, sealed)
     await fixture.write('data/state/tls/ca.pem', made.authority.certificate.toString(), 0o644)
     await fixture.write('data/state/tls/server.pem', pair.certificate, 0o644)
     expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toMatch(
@@ -202,7 +207,10 @@ describe("doctor's check of the generated certificate", () => {
   })
 
   test('warns if TLS is off and no TLS proxy address is configured', async () => {
-    await using fixture = await createPatient(origin, { ...sealed, listen: { port: await freePort(), tls: 'off' } })
+    await using fixture = await createDoctorFixture(origin, {
+      ...sealed,
+      listen: { port: await freePort(), tls: 'off' },
+    })
     expect((await fixture.runDoctor()).linesStartingWith('warning certificate')).toMatch(
       /listen\.tls is off, and clients reject.*TLS proxy/,
     )

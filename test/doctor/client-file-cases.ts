@@ -1,5 +1,5 @@
 /** A CLI configuration, and how Terraform and OpenTofu treat it. */
-export interface ClientFileCase {
+export interface CliConfigTestCase {
   readonly name: string
   readonly text: string
   /**
@@ -17,7 +17,7 @@ const inJson = (value: unknown) => JSON.stringify(value, null, 2)
 const jsonMirror = { url: 'https://localhost:9/providers/' }
 
 /** Files as people, editors and scripts write them. */
-export const CLIENT_FILES: readonly ClientFileCase[] = [
+export const CLI_CONFIG_TEST_CASES: readonly CliConfigTestCase[] = [
   {
     name: 'on several lines',
     text: `provider_installation {\n  network_mirror {\n    ${URL}\n  }\n}\n`,

@@ -7,21 +7,21 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
-import type { CheckContext } from '../../src/doctor/check-context.ts'
-import { checkClientFile, readClientFile } from '../../src/doctor/client-file.ts'
-import { readClientSettings } from '../../src/terraform/hcl/client-settings.ts'
+import type { DoctorContext } from '../../src/doctor/check-context.ts'
+import { checkCliConfigFile, loadCliConfigFile } from '../../src/doctor/client-file.ts'
+import { parseCliConfig } from '../../src/terraform/hcl/client-settings.ts'
 import { FileFault } from '../../src/terraform/hcl/file-fault.ts'
 import { findClients } from '../clients.ts'
 import { requires } from '../prerequisites.ts'
-import { describeVectors, readJsonVector, readVector } from '../terraform/protocol/vectors.ts'
-import { CLIENT_FILES } from './client-file-cases.ts'
+import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../terraform/protocol/vectors.ts'
+import { CLI_CONFIG_TEST_CASES } from './client-file-cases.ts'
 
 const run = promisify(execFile)
 const clients = findClients()
 requires('terraform', clients.length > 0)
 
 let directory: string
-let context: CheckContext
+let context: DoctorContext
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-client-file-'))
@@ -51,8 +51,8 @@ async function write(name: string, text: string | Buffer): Promise<string> {
 
 /** Doctor's findings about the file itself, without those about the mirror that it names. */
 async function examine(file: string, env: NodeJS.ProcessEnv = {}) {
-  const read = await readClientFile(file, directory, { ...context, env })
-  const findings = await checkClientFile(read, AbortSignal.timeout(30_000))
+  const read = await loadCliConfigFile(file, directory, { ...context, env })
+  const findings = await checkCliConfigFile(read, AbortSignal.timeout(30_000))
   const fileFindings = findings.filter(({ check }) => check === 'client file')
   const problems = fileFindings.filter(({ verdict }) => verdict === 'problem').map(({ text }) => text)
   const lines = fileFindings.map(({ verdict, text, remedy }) => `${verdict} ${text}. ${remedy}`)
@@ -80,7 +80,7 @@ function findFault(read: () => unknown): FileFault | undefined {
 }
 
 describe('CLI configuration syntax', () => {
-  test.each(CLIENT_FILES)(
+  test.each(CLI_CONFIG_TEST_CASES)(
     'doctor predicts whether clients accept a CLI configuration $name',
     async ({ text, client, line }) => {
       const file = await write('terraformrc', text)
@@ -91,7 +91,7 @@ describe('CLI configuration syntax', () => {
   )
 
   describe.each(clients)('the real $name', ({ program, product }) => {
-    test.each(CLIENT_FILES)(
+    test.each(CLI_CONFIG_TEST_CASES)(
       'treats a CLI configuration $name as expected ($client)',
       async ({ text, client, line }) => {
         const read = await readWith(program, text)
@@ -125,12 +125,12 @@ describe('CLI configuration syntax', () => {
         ),
       })
       const client = product === 'OpenTofu' ? 'tofu' : 'terraform'
-      const anyFile = fc.constantFrom(...CLIENT_FILES)
+      const anyFile = fc.constantFrom(...CLI_CONFIG_TEST_CASES)
       const property = fc.asyncProperty(anyFile, damage, async ({ text }, { at, removed, added }) => {
         const start = Math.floor(at * text.length)
         const damaged = `${text.slice(0, start)}${added}${text.slice(start + removed)}`
         const { verdict, line } = await readWith(program, damaged)
-        const fault = findFault(() => readClientSettings(damaged, client))
+        const fault = findFault(() => parseCliConfig(damaged, client))
         expect(fault !== undefined).toBe(verdict === 'ignores')
         if (line !== undefined) expect(fault?.line).toBe(line)
       })
@@ -170,13 +170,13 @@ describe("doctor's check of include and exclude patterns", () => {
   })
 })
 
-describeVectors('client configurations of public projects', () => {
-  const { results } = readJsonVector('cli-config/REFERENCE-VERDICTS.json') as {
+describeWithTestVectors('client configurations of public projects', () => {
+  const { results } = readJsonTestVector('cli-config/REFERENCE-VERDICTS.json') as {
     results: { file: string; messages: string[] }[]
   }
 
   test.each(results)('doctor finds as many errors in $file as Terraform reports', ({ file, messages }) => {
-    const { faults } = readClientSettings(readVector(`cli-config/${file}`), 'terraform')
+    const { faults } = parseCliConfig(readTestVector(`cli-config/${file}`), 'terraform')
     const reported = messages.filter((message) => message.startsWith('Invalid provider_installation'))
     expect(faults.map(({ message }) => message)).toHaveLength(reported.length)
   })

@@ -7,18 +7,18 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { examine } from '../../src/doctor/examination.ts'
+import { runDiagnostics } from '../../src/doctor/examination.ts'
 import { formatClientConfiguration } from '../../src/terraform/protocol/client-configuration.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { PROCESS_ENV, startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { MIRROR_PROCESS_ENV, startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { createOriginKey } from '../fixtures/origin/origin-key.ts'
-import { startProxy } from '../fixtures/proxy-fixture.ts'
+import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import { startForwardProxy } from '../fixtures/proxy-fixture.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
-import { createPatient, Findings, type More } from './patient.ts'
+import { createDoctorFixture, type DoctorConfigOverrides, DoctorReport } from './patient.ts'
 
 const HOST = 'registry.example.test'
 
@@ -32,8 +32,11 @@ beforeEach(() => origin.reset())
 afterAll(() => origin[Symbol.asyncDispose]())
 
 /** Examines a mirror that does not run, with this configuration. */
-async function examineWith(more: More, prepare?: (directory: string) => Promise<unknown>): Promise<Findings> {
-  await using fixture = await createPatient(origin, more)
+async function examineWith(
+  more: DoctorConfigOverrides,
+  prepare?: (directory: string) => Promise<unknown>,
+): Promise<DoctorReport> {
+  await using fixture = await createDoctorFixture(origin, more)
   await prepare?.(fixture.directory)
   return await fixture.runDoctor()
 }
@@ -71,7 +74,7 @@ describe('doctor on a healthy mirror', () => {
       const given = clientFile === undefined ? {} : { clientFile }
       const file = join(mirror.directory, 'config.yaml')
       const usual = { file, set: [], cwd: mirror.directory, env, isOffline: false, providers: [] }
-      return new Findings(await examine({ ...usual, ...given, ...more }))
+      return new DoctorReport(await runDiagnostics({ ...usual, ...given, ...more }))
     }
     const writeClient = async (text: string) => {
       const file = join(mirror.directory, 'terraformrc')
@@ -120,9 +123,9 @@ describe('doctor on a healthy mirror', () => {
         await chmod(mirror.directory, 0o755)
         const args = ['doctor', '--config', join(mirror.directory, 'config.yaml'), '--offline', '--json']
         const [program, ...rest] = PROGRAM
-        const options = { env: PROCESS_ENV, uid: 65_534, gid: 65_534, cwd: '/' }
+        const options = { env: MIRROR_PROCESS_ENV, uid: 65_534, gid: 65_534, cwd: '/' }
         const { stdout } = await promisify(execFile)(program, [...rest, ...args], options).catch((error) => error)
-        const findings = new Findings(JSON.parse(stdout).findings)
+        const findings = new DoctorReport(JSON.parse(stdout).findings)
         expect(findings.linesStartingWith('problem')).toBe('')
         expect(findings.linesStartingWith('ok listener')).toContain('a mirror responds')
         for (const name of ['folders', 'lock', 'admin API', 'certificate', 'served certificate']) {
@@ -148,7 +151,7 @@ describe('doctor on a healthy mirror', () => {
     test('reports that the served certificate differs from the configured file', async () => {
       // Use another file, because the mirror would regenerate its own as soon as it noticed the change.
       const [certFile = '', keyFile = ''] = ['other.pem', 'other.key'].map((name) => join(mirror.directory, name))
-      const { cert, key } = await (await createTestAuthority()).issue(['localhost', '127.0.0.1', '::1'])
+      const { cert, key } = await (await createTestCa()).issue(['localhost', '127.0.0.1', '::1'])
       await writeFile(certFile, cert)
       await writeFile(keyFile, key, { mode: 0o600 })
       const set = [`listen.tls.certFile=${certFile}`, `listen.tls.keyFile=${keyFile}`]
@@ -267,7 +270,7 @@ describe("doctor's checks of files, directories and ports", () => {
   })
 
   test('list every error in an invalid configuration, with its line', async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('config.yaml', 'listen:\n  port: 99999\ndataDirectory: x\n')
     const findings = await fixture.runDoctor()
     expect(findings.linesStartingWith('problem configuration')).toMatch(
@@ -282,7 +285,7 @@ describe("doctor's checks of files, directories and ports", () => {
   })
 
   test('report a data directory with a newer format', async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('data/format', '2\n')
     expect((await fixture.runDoctor()).linesStartingWith('problem data folder')).toMatch(
       /format 2, and this version reads format 1.*Use the version/,
@@ -290,7 +293,7 @@ describe("doctor's checks of files, directories and ports", () => {
   })
 
   test('report a world-readable admin token', async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('data/state/admin-token', 'secret-token', 0o644)
     const findings = await fixture.runDoctor()
     expect(findings.linesStartingWith('problem state folder')).toMatch(
@@ -302,7 +305,7 @@ describe("doctor's checks of files, directories and ports", () => {
   test('warn about a world-readable secret file', async () => {
     const token = `\${file:./token}`
     const origins = { [HOST]: { address: origin.address, caFile: './origin-ca.pem', token } }
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('config.yaml', stringify({ listen: { port: 0 }, admin: 'off', origins }))
     await fixture.write('token', 'the-token', 0o644)
     expect((await fixture.runDoctor()).linesStartingWith('warning secret files')).toMatch(
@@ -350,26 +353,26 @@ describe("doctor's checks of files, directories and ports", () => {
       /warning lock: left by process 4000001.*Nothing to do/,
     ],
   ])('report the data directory lock %s', async (_, holder, expected) => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('data/lock', JSON.stringify({ ...holder, since: '2026-01-01T00:00:00Z', token: 'x' }))
     expect((await fixture.runDoctor()).lines.join('\n')).toMatch(expected)
   })
 })
 
 describe("doctor's origin checks", () => {
-  const at = (settings: Record<string, unknown>, host = HOST): More => ({
+  const at = (settings: Record<string, unknown>, host = HOST): DoctorConfigOverrides => ({
     origins: { [host]: { address: origin.address, caFile: './origin-ca.pem', ...settings } },
     defaultOrigin: host,
   })
 
   test('report a clock that is an hour ahead of the origins', async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     const findings = await fixture.runDoctor({ now: () => new Date(Date.now() + 3_600_000) })
     expect(findings.linesStartingWith('problem clock')).toMatch(/36\d\d s ahead of the origins.*Set the clock \(NTP\)/)
   })
 
   test("report a clock that is behind the mirror's file times when offline", async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('data/format', '1\n')
     const findings = await fixture.runDoctor({ isOffline: true, now: () => new Date(Date.now() - 3_600_000) })
     expect(findings.linesStartingWith('problem clock')).toMatch(/format was written at .*Set the clock \(NTP\)/)
@@ -400,8 +403,8 @@ describe("doctor's origin checks", () => {
   })
 
   test('report a certificate from an unknown CA, and mention TLS-inspecting proxies', async () => {
-    await using fixture = await createPatient(origin)
-    const other = await createTestAuthority()
+    await using fixture = await createDoctorFixture(origin)
+    const other = await createTestCa()
     await fixture.write('origin-ca.pem', other.caPem)
     const findings = await fixture.runDoctor()
     expect(findings.linesStartingWith('problem origin')).toMatch(
@@ -422,7 +425,7 @@ describe("doctor's origin checks", () => {
   test('report that the origin rejects the token, without printing the token', async () => {
     await using guarded = await startOrigin({ hosts: [HOST], tokens: { [HOST]: 'right' } })
     await guarded.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using fixture = await createPatient(guarded, {
+    await using fixture = await createDoctorFixture(guarded, {
       origins: { [HOST]: { address: guarded.address, caFile: './origin-ca.pem', token: 'wrong-secret' } },
     })
     const findings = await fixture.runDoctor()
@@ -448,8 +451,8 @@ describe("doctor's origin checks", () => {
   })
 
   test('report a release signed by a key that the registry does not list', async () => {
-    await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginKey()] })
-    await using fixture = await createPatient(origin)
+    await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginSigningKey()] })
+    await using fixture = await createDoctorFixture(origin)
     const findings = await fixture.runDoctor({ providers: [`${HOST}/acme/forged`] })
     expect(findings.linesStartingWith('ok origin registry.example.test: versions')).toContain('1.0.0')
     expect(findings.linesStartingWith(`problem origin ${HOST}: download and signature`)).toMatch(
@@ -459,7 +462,7 @@ describe("doctor's origin checks", () => {
 
   test('report an unsigned release if signatures are required', async () => {
     await origin.publish({ provider: 'acme/unsigned', version: '1.0.0', key: null })
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     const findings = await fixture.runDoctor({ providers: [`${HOST}/acme/unsigned`] })
     expect(findings.linesStartingWith('problem origin')).toMatch(/signatures: whenListed/)
   })
@@ -468,7 +471,7 @@ describe("doctor's origin checks", () => {
     await using silent = await startOrigin({ hosts: ['silent.example.test'] })
     silent.fault({}, { hang: true })
     const silentCa = { address: silent.address, caFile: './silent-ca.pem' }
-    await using fixture = await createPatient(origin, {
+    await using fixture = await createDoctorFixture(origin, {
       origins: { [HOST]: { address: origin.address, caFile: './origin-ca.pem' }, 'silent.example.test': silentCa },
     })
     await fixture.write('silent-ca.pem', silent.caPem)
@@ -482,7 +485,7 @@ describe("doctor's origin checks", () => {
     [407, /the proxy .* requires different credentials \(407\).*upstream\.proxy/],
     [403, /the proxy .* refuses a connection to registry\.example\.test \(403\).*on the proxy/],
   ])('report a proxy that responds to CONNECT with %d', async (status, expected) => {
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     proxy.status = status
     const upstream = { proxy: `http://user:proxy-secret@127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
@@ -491,7 +494,7 @@ describe("doctor's origin checks", () => {
   })
 
   test('pass through a proxy that allows all connections', async () => {
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     const upstream = { proxy: `http://127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
     expect(findings.warningsAndProblems).toEqual([])
@@ -508,7 +511,7 @@ describe("doctor's origin checks", () => {
   })
 
   test('contact neither origins nor the proxy of a sealed mirror', async () => {
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     const upstream = { proxy: `http://127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ mode: 'sealed', upstream })
     expect(findings.warningsAndProblems).toEqual([])
@@ -517,7 +520,7 @@ describe("doctor's origin checks", () => {
   })
 
   test('contact no origin with --offline', async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     const findings = await fixture.runDoctor({ isOffline: true })
     expect(findings.warningsAndProblems).toEqual([])
     expect(origin.connections).toBe(0)
@@ -526,7 +529,7 @@ describe("doctor's origin checks", () => {
 
 test('doctor reports all problems in one run', async () => {
   origin.fault({ kind: 'discovery' }, { status: 404 })
-  await using fixture = await createPatient(origin, {
+  await using fixture = await createDoctorFixture(origin, {
     listen: { port: await freePort(), tls: { certFile: './none.pem', keyFile: './none.key' } },
     archives: { minFree: '900TB' },
     publicUrl: 'https://localhost:9/',
@@ -550,7 +553,7 @@ test('doctor reports all problems in one run', async () => {
 
 describe('the doctor command', () => {
   test('exits with 1 on a problem, and prints the problem and its remedy on one line', async () => {
-    await using fixture = await createPatient(origin)
+    await using fixture = await createDoctorFixture(origin)
     await fixture.write('data/format', '7')
     const run = await runCommand(['doctor', '--config', join(fixture.directory, 'config.yaml'), '--offline'])
     expect(run.code).toBe(1)

@@ -5,16 +5,16 @@ import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
 import { logIn } from '../../src/client/login/login.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
+import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { tokenEntry, tokenOf } from '../server/access/two-teams.ts'
-import { Findings } from './patient.ts'
+import { createTokenConfig, getTestToken } from '../server/access/two-teams.ts'
+import { DoctorReport } from './patient.ts'
 
-const TOKEN = tokenOf('red')
+const TOKEN = getTestToken('red')
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 let laptop: string
 let working: Record<string, string | undefined>
 
@@ -23,7 +23,10 @@ beforeAll(async () => {
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
   mirror = await startMirror({
     origin,
-    config: { auth: { tokens: { red: tokenEntry('red', { policy: 'all' }) } }, policies: { all: { providers: {} } } },
+    config: {
+      auth: { tokens: { red: createTokenConfig('red', { policy: 'all' }) } },
+      policies: { all: { providers: {} } },
+    },
   })
   const caFile = join(mirror.dataDir, 'trust', 'ca.pem')
   working = { TERRAMIRROR_URL: mirror.url, TERRAMIRROR_CA_FILE: caFile, TERRAMIRROR_TOKEN: TOKEN }
@@ -44,17 +47,17 @@ async function doctor(env: Record<string, string | undefined>, ...args: string[]
   const { well, findings } = JSON.parse(stdout)
   expect(code).toBe(well ? 0 : 1)
   expect(stdout).not.toContain(TOKEN)
-  return new Findings(findings)
+  return new DoctorReport(findings)
 }
 
 test('on a client machine, doctor reports the mirror, the CA, the credentials and the caller', async () => {
   await mkdir(join(laptop, 'data'))
-  expect((await doctor(working, '--provider', `${HOST}/acme/widget`)).lines.slice(1)).toEqual([
+  expect((await doctor(working, '--provider', `${REGISTRY_HOST}/acme/widget`)).lines.slice(1)).toEqual([
     `ok mirror: exec would use ${mirror.url} (from TERRAMIRROR_URL), which responds`,
     `ok CA: the certificate is valid, and trusted through ${working.TERRAMIRROR_CA_FILE}`,
     'ok credentials: the token comes from TERRAMIRROR_TOKEN',
-    expect.stringContaining(`ok caller: the token red, which may use ${HOST}`),
-    `ok provider ${HOST}/acme/widget: the mirror lists its versions for this caller`,
+    expect.stringContaining(`ok caller: the token red, which may use ${REGISTRY_HOST}`),
+    `ok provider ${REGISTRY_HOST}/acme/widget: the mirror lists its versions for this caller`,
   ])
 })
 
@@ -96,12 +99,12 @@ test('login explains the mistake when it is given the admin port', async () => {
 
 test('doctor warns about a token that the mirror ignores', async () => {
   const config = {
-    auth: { anonymous: 'all', tokens: { red: tokenEntry('red', { policy: 'all' }) } },
+    auth: { anonymous: 'all', tokens: { red: createTokenConfig('red', { policy: 'all' }) } },
     policies: { all: { providers: {} } },
   }
   await using open = await startMirror({ origin, config })
   const env = { TERRAMIRROR_URL: open.url, TERRAMIRROR_CA_FILE: join(open.dataDir, 'trust', 'ca.pem') }
-  const findings = await doctor({ ...env, TERRAMIRROR_TOKEN: tokenOf('unknown') })
+  const findings = await doctor({ ...env, TERRAMIRROR_TOKEN: getTestToken('unknown') })
   expect(findings.warningsAndProblems).toEqual([
     expect.stringMatching(/^warning credentials: .*matches no identity or token/),
   ])
@@ -121,7 +124,7 @@ test.each(['config.yaml', 'data/format'])(
   async (name) => {
     await mkdir(join(laptop, 'data'))
     await writeFile(join(laptop, name), name === 'config.yaml' ? 'admin: off\n' : '1\n')
-    const checksOf = ({ all }: Findings) => all.map(({ check, verdict }) => `${verdict} ${check}`)
+    const checksOf = ({ all }: DoctorReport) => all.map(({ check, verdict }) => `${verdict} ${check}`)
     const checks = checksOf(await doctor({ TERRAMIRROR_URL: 'no URL', TERRAMIRROR_TOKEN_FILE: 'missing' }))
     expect(checks).toEqual(checksOf(await doctor({})))
     expect(checks).toContain('ok data folder')

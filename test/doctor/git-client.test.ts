@@ -7,7 +7,7 @@ import { loadConfig } from '../../src/config/load.ts'
 import { checkGitClient } from '../../src/doctor/git-client.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
 
 const HTTPS_RULE = '[url "https://localhost:8443/git/git.acme.example/"]\n\tinsteadOf = https://git.acme.example/\n'
 const RULE = `${HTTPS_RULE}\tinsteadOf = ssh://git@git.acme.example/\n\tinsteadOf = git@git.acme.example:\n`
@@ -49,7 +49,7 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
     /another insteadOf rule redirects git .* to git\.acme\.example/,
   ],
 ])('doctor detects that git on this machine %s', async ([, gitConfig, verdict, message, override]) => {
-  await using directory = await makeTempFolder()
+  await using directory = await createTempDirectory()
   const file = join(directory.path, 'gitconfig')
   await writeFile(file, gitConfig)
   const [own = '', other = ''] = rootCertificates

@@ -6,30 +6,30 @@ import * as x509 from '@peculiar/x509'
 const DAY_MS = 86_400_000
 const ECDSA = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const
 
-export function rsa(modulusLength: number, hash: 'SHA-1' | 'SHA-256' = 'SHA-256') {
+export function rsaKeyAlgorithm(modulusLength: number, hash: 'SHA-1' | 'SHA-256' = 'SHA-256') {
   return { name: 'RSASSA-PKCS1-v1_5', modulusLength, publicExponent: new Uint8Array([1, 0, 1]), hash } as const
 }
 
 /** How a certificate differs from one that every client accepts. */
-export interface Oddity {
+export interface CertificateOverrides {
   /** Default `mirror.example.test`; none at all if empty. */
   readonly names?: readonly string[]
   readonly days?: { readonly from: number; readonly to: number }
   readonly usage?: x509.ExtendedKeyUsage
   /** The algorithm of the certificate's own key. */
-  readonly key?: typeof ECDSA | ReturnType<typeof rsa>
+  readonly key?: typeof ECDSA | ReturnType<typeof rsaKeyAlgorithm>
   readonly isAuthority?: boolean
 }
 
 /** A certificate with its key, both PEM, that can issue others. */
-export interface OddCertificate {
+export interface CustomTestCertificate {
   readonly pem: string
   readonly keyPem: string
-  issue(overrides: Oddity): Promise<OddCertificate>
+  issue(overrides: CertificateOverrides): Promise<CustomTestCertificate>
 }
 
 /** An untrusted CA that signs with the algorithm `key`. */
-export async function createOddAuthority(key: Oddity['key'] = ECDSA): Promise<OddCertificate> {
+export async function createCustomTestCa(key: CertificateOverrides['key'] = ECDSA): Promise<CustomTestCertificate> {
   x509.cryptoProvider.set(crypto)
   return createCertificate({ isAuthority: true, key, names: [] }, undefined)
 }
@@ -37,10 +37,13 @@ export async function createOddAuthority(key: Oddity['key'] = ECDSA): Promise<Od
 interface Issuer {
   readonly certificate: x509.X509Certificate
   readonly privateKey: CryptoKey
-  readonly algorithm: NonNullable<Oddity['key']>
+  readonly algorithm: NonNullable<CertificateOverrides['key']>
 }
 
-async function createCertificate(overrides: Oddity, issuer: Issuer | undefined): Promise<OddCertificate> {
+async function createCertificate(
+  overrides: CertificateOverrides,
+  issuer: Issuer | undefined,
+): Promise<CustomTestCertificate> {
   const { names = ['mirror.example.test'], days = { from: -1, to: 90 }, key = ECDSA, isAuthority = false } = overrides
   const keys = (await crypto.subtle.generateKey(key, true, ['sign', 'verify'])) as CryptoKeyPair
   const usage = overrides.usage ?? x509.ExtendedKeyUsage.serverAuth

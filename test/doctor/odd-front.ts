@@ -3,9 +3,9 @@ import { request as httpRequest, type OutgoingHttpHeaders } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
 
-export interface PassedAnswer {
+export interface ProxiedResponse {
   readonly path: string
   status: number
   headers: OutgoingHttpHeaders
@@ -13,20 +13,28 @@ export interface PassedAnswer {
 }
 
 /** A TLS reverse proxy that modifies the mirror's responses. */
-export interface OddFront extends AsyncDisposable {
+export interface RewritingProxy extends AsyncDisposable {
   readonly url: string
   readonly caPem: string
 }
 
 /** Listens at `https://localhost:PORT/`. `alter` changes each response after it has been buffered. */
-export async function startOddFront(target: string, alter: (response: PassedAnswer) => void): Promise<OddFront> {
-  const ca = await createTestAuthority()
+export async function startRewritingProxy(
+  target: string,
+  alter: (response: ProxiedResponse) => void,
+): Promise<RewritingProxy> {
+  const ca = await createTestCa()
   const { hostname, port } = new URL(target)
   const server = createServer(await ca.issue(['localhost']), (incoming, outgoing) => {
     const { url: path = '/', method, headers } = incoming
     const passed = httpRequest({ hostname, port, path, method, headers, agent: false }, async (response) => {
       const body = await buffer(response)
-      const altered: PassedAnswer = { path, status: response.statusCode ?? 0, headers: { ...response.headers }, body }
+      const altered: ProxiedResponse = {
+        path,
+        status: response.statusCode ?? 0,
+        headers: { ...response.headers },
+        body,
+      }
       alter(altered)
       outgoing.writeHead(altered.status, altered.headers).end(method === 'HEAD' ? undefined : altered.body)
     })

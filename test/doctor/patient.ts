@@ -2,24 +2,24 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import { type ExaminationOptions, examine } from '../../src/doctor/examination.ts'
-import type { Finding } from '../../src/doctor/finding.ts'
+import { type DiagnosticsOptions, runDiagnostics } from '../../src/doctor/examination.ts'
+import type { DoctorFinding } from '../../src/doctor/finding.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import type { TestOrigin } from '../fixtures/origin/origin.ts'
 
 /** A directory with the configuration of a mirror, which may or may not be running. */
-export interface Patient extends AsyncDisposable {
+export interface DoctorFixture extends AsyncDisposable {
   readonly directory: string
   /** Writes a file in the directory, and returns its path. */
   write(name: string, text: string, mode?: number): Promise<string>
-  runDoctor(options?: Partial<ExaminationOptions>): Promise<Findings>
+  runDoctor(options?: Partial<DiagnosticsOptions>): Promise<DoctorReport>
 }
 
 /** Findings as lines: `problem data folder: TEXT REMEDY`. */
-export class Findings {
-  readonly all: readonly Finding[]
+export class DoctorReport {
+  readonly all: readonly DoctorFinding[]
 
-  constructor(all: readonly Finding[]) {
+  constructor(all: readonly DoctorFinding[]) {
     this.all = all
   }
 
@@ -37,10 +37,13 @@ export class Findings {
   }
 }
 
-export type More = Record<string, unknown> & { origins?: Record<string, unknown> }
+export type DoctorConfigOverrides = Record<string, unknown> & { origins?: Record<string, unknown> }
 
 /** Creates a directory with a valid configuration, plus `overrides`. The origin is reached without DNS. */
-export async function createPatient(origin: TestOrigin, overrides: More = {}): Promise<Patient> {
+export async function createDoctorFixture(
+  origin: TestOrigin,
+  overrides: DoctorConfigOverrides = {},
+): Promise<DoctorFixture> {
   const directory = await mkdtemp(join(tmpdir(), 'test-doctor-'))
   const write = async (name: string, text: string, mode = 0o600) => {
     const path = join(directory, name)
@@ -64,7 +67,7 @@ export async function createPatient(origin: TestOrigin, overrides: More = {}): P
     write,
     async runDoctor(options) {
       const usual = { file: join(directory, 'config.yaml'), set: [], cwd: directory, env: {}, isOffline: false }
-      return new Findings(await examine({ ...usual, providers: [`${host}/acme/widget`], ...options }))
+      return new DoctorReport(await runDiagnostics({ ...usual, providers: [`${host}/acme/widget`], ...options }))
     },
     [Symbol.asyncDispose]: () => rm(directory, { recursive: true, force: true }),
   }

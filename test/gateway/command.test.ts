@@ -3,15 +3,18 @@ import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { findApiAccess } from '../../src/gateway/kubernetes/api-access.ts'
-import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
-import { MAIN } from '../programs.ts'
+import { loadKubeConnectionConfig } from '../../src/gateway/kubernetes/api-access.ts'
+import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
+import { PROGRAM_ENTRY_POINT } from '../programs.ts'
 
 test.each([
   [[], 1, 'pass --kubeconfig FILE'],
   [['--pod-label', 'app'], 2, 'Expected KEY=VALUE'],
 ])('the gateway command with %j exits with %i and prints "%s"', (args, status, advice) => {
-  const run = spawnSync(process.execPath, [MAIN, 'gateway', ...args], { env: PROCESS_ENV, encoding: 'utf8' })
+  const run = spawnSync(process.execPath, [PROGRAM_ENTRY_POINT, 'gateway', ...args], {
+    env: MIRROR_PROCESS_ENV,
+    encoding: 'utf8',
+  })
   expect(run).toMatchObject({ status, stderr: expect.stringContaining(advice) })
 })
 
@@ -25,7 +28,7 @@ test('a kubeconfig can use inline data, relative file paths, and a token file th
   const write = (name: string, text: string) => writeFile(join(tempDir.path, name), text)
   await write('config', kubeconfigFor('{ tokenFile: token, client-certificate: crt, client-key: key }'))
   for (const name of ['token', 'crt', 'key']) await write(name, name.toUpperCase())
-  const access = await findApiAccess(join(tempDir.path, 'config'), {})
+  const access = await loadKubeConnectionConfig(join(tempDir.path, 'config'), {})
   expect(access).toMatchObject({
     server: 'https://api.example',
     namespace: 'ns',
@@ -41,7 +44,7 @@ test.each([
 ])('a kubeconfig with the user %s is rejected without leaking its contents', async (user, reason) => {
   await using tempDir = await mkdtempDisposable(join(tmpdir(), 'test-kubeconfig-'))
   await writeFile(join(tempDir.path, 'config'), kubeconfigFor(user))
-  const message = await findApiAccess(join(tempDir.path, 'config'), {}).catch(String)
+  const message = await loadKubeConnectionConfig(join(tempDir.path, 'config'), {}).catch(String)
   expect(message).toContain(reason)
   expect(message).not.toContain('hunter2')
 })

@@ -8,33 +8,33 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
-import { DataPlane } from '../../src/gateway/data-plane/data-plane.ts'
+import { GatewayDataPlane } from '../../src/gateway/data-plane/data-plane.ts'
 import { LARGE_BODY_BYTES } from '../../src/gateway/data-plane/large-body.ts'
 import { parseListenerCertificate } from '../../src/gateway/listener-certificate.ts'
-import type { Rule } from '../../src/gateway/routing-table.ts'
+import type { RoutingRule } from '../../src/gateway/routing-table.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
-import { ask, digestOf, echo, open, outcomeOf } from './http.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
+import { createEchoHandler, fetchFullResponse, fetchRoutingOutcome, openHttpResponse, sha256OfStream } from './http.ts'
 
 const address = '127.0.0.1'
-const ca = await createTestAuthority()
+const ca = await createTestCa()
 const pair = await ca.issue([address, 'backend'])
 const certificate = parseListenerCertificate({ certificate: pair.cert, key: pair.key })
 const BYTES = randomBytes(5 * LARGE_BODY_BYTES + 1)
 
 /** A data plane whose prefix `/a` leads to one backend. Both sides use the same scheme. */
-async function startProxy(handler: RequestListener = echo('backend'), scheme: 'http' | 'https' = 'http') {
+async function startProxy(handler: RequestListener = createEchoHandler('backend'), scheme: 'http' | 'https' = 'http') {
   const server = (scheme === 'https' ? createHttpsServer(pair, handler) : createServer(handler)).listen(0, address)
   await once(server, 'listening')
   const tls = scheme === 'https' ? { servername: 'backend', ca: ca.caPem } : undefined
   const backend = { endpoints: [{ host: address, port: (server.address() as AddressInfo).port }], tls }
   const log: string[] = []
-  const plane = new DataPlane(
+  const plane = new GatewayDataPlane(
     address,
     createLog({ level: 'warn', format: 'json' }, { write: (line) => log.push(line) }),
   )
   const port = await freePort()
-  const setRule = (changes: Partial<Rule>) => {
+  const setRule = (changes: Partial<RoutingRule>) => {
     const rule = { route: 'ns/route', backends: [{ weight: 1, backend }], ...changes }
     const matches = new Map([
       ['*', [{ isExact: false, path: '/a', method: undefined, headers: [], queryParams: [], rule }]],
@@ -67,7 +67,12 @@ describe("the gateway's request handling", () => {
       ...Object.fromEntries(claims.map((name) => [name, ['192.0.2.1', '192.0.2.2']])),
       connection: 'x-forwarded-for, X-Hop',
     }
-    const { echoed } = await ask({ ...proxy.target, host: 'a.example:8080', localAddress: '127.0.0.9', headers })
+    const { echoed } = await fetchFullResponse({
+      ...proxy.target,
+      host: 'a.example:8080',
+      localAddress: '127.0.0.9',
+      headers,
+    })
     expect(echoed.headers).toEqual({
       host: 'a.example:8080',
       connection: 'keep-alive',
@@ -82,7 +87,7 @@ describe("the gateway's request handling", () => {
     async (framing) => {
       await using proxy = await startProxy()
       const headers = { ...framing, connection: Object.keys(framing), expect: '100-continue' }
-      const { echoed } = await ask({ ...proxy.target, path: '/a/%2F..x?q=/../', headers, body: 'hello' })
+      const { echoed } = await fetchFullResponse({ ...proxy.target, path: '/a/%2F..x?q=/../', headers, body: 'hello' })
       expect(echoed).toMatchObject({ url: '/a/%2F..x?q=/../', body: 'hello' })
     },
   )
@@ -91,7 +96,7 @@ describe("the gateway's request handling", () => {
     'rejects the ambiguous request %j with 400',
     async (change) => {
       await using proxy = await startProxy()
-      expect(await outcomeOf({ ...proxy.target, ...change })).toBe(400)
+      expect(await fetchRoutingOutcome({ ...proxy.target, ...change })).toBe(400)
     },
   )
 
@@ -105,15 +110,15 @@ describe("the gateway's request handling", () => {
   ] as const)('applies the redirect filter %j, from %s to %s', async (redirect, path, location) => {
     await using proxy = await startProxy()
     await proxy.setRule({ redirect: { statusCode: 308, ...redirect } })
-    expect(await outcomeOf({ ...proxy.target, host: 'h:1', path })).toBe(`308 ${location}`)
+    expect(await fetchRoutingOutcome({ ...proxy.target, host: 'h:1', path })).toBe(`308 ${location}`)
   })
 
   test('fails the request, without crashing, if a filter has a value that HTTP forbids', async () => {
     await using proxy = await startProxy()
     await proxy.setRule({ redirect: { statusCode: 302, path: { replaceFullPath: '/\n' } } })
-    expect(await outcomeOf(proxy.target)).toBe(500)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(500)
     await proxy.setRule({ headerModifier: { set: [{ name: 'a', value: '\n' }] } })
-    expect(await outcomeOf(proxy.target)).toBe(502)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(502)
   })
 
   test("returns 500 for an invalid backend's weighted share of the requests", async () => {
@@ -124,7 +129,7 @@ describe("the gateway's request handling", () => {
         { weight: 1, backend: undefined },
       ],
     })
-    const outcomes = await Promise.all(Array.from({ length: 100 }, () => outcomeOf(proxy.target)))
+    const outcomes = await Promise.all(Array.from({ length: 100 }, () => fetchRoutingOutcome(proxy.target)))
     expect(outcomes.filter((each) => each === 500).length / 100).toBeCloseTo(0.25, 1)
   })
 
@@ -132,7 +137,7 @@ describe("the gateway's request handling", () => {
     const seen: unknown[] = []
     await using proxy = await startProxy(({ method, socket }) => seen.push(method) && socket.destroy())
     for (const method of ['GET', 'POST'])
-      expect(await outcomeOf({ ...proxy.target, method, path: '/a/secret' })).toBe(502)
+      expect(await fetchRoutingOutcome({ ...proxy.target, method, path: '/a/secret' })).toBe(502)
     expect(seen).toEqual(['GET', 'GET', 'GET', 'POST'])
     expect(proxy.log.join()).toContain('ns/route')
     expect(proxy.log.join()).not.toContain('secret')
@@ -142,7 +147,7 @@ describe("the gateway's request handling", () => {
     await using proxy = await startProxy()
     const socket = connect(proxy.target.port, address)
     await new Promise((resolve) => socket.write('GET /a HTTP/1.1\r\n', resolve))
-    expect(await outcomeOf(proxy.target)).toBe('backend')
+    expect(await fetchRoutingOutcome(proxy.target)).toBe('backend')
     await proxy.plane.apply(new Map())
     socket.write('Host: a\r\n\r\n')
     expect(await text(socket)).toMatch(/^HTTP\/1.1 404/)
@@ -150,15 +155,15 @@ describe("the gateway's request handling", () => {
 
   test('waits for a slow backend longer than the connect and keep-alive timeouts', async () => {
     await using proxy = await startProxy((_, response) => setTimeout(() => response.end(), 5500), 'https')
-    expect(await outcomeOf(proxy.target)).toBe(200)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(200)
   })
 
   test("does not reuse a backend connection after the TLS policy's server name changes", async () => {
-    await using proxy = await startProxy(echo('backend'), 'https')
-    expect(await outcomeOf(proxy.target)).toBe('backend')
+    await using proxy = await startProxy(createEchoHandler('backend'), 'https')
+    expect(await fetchRoutingOutcome(proxy.target)).toBe('backend')
     const backend = { ...proxy.backend, tls: { servername: 'other', ca: ca.caPem } }
     await proxy.setRule({ backends: [{ weight: 1, backend }] })
-    expect(await outcomeOf(proxy.target)).toBe(502)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(502)
   })
 })
 
@@ -169,7 +174,7 @@ describe.each(['requestMs', 'backendRequestMs'])('the route timeout %s', (name) 
     let requests = 0
     await using proxy = await startProxy(() => requests++)
     await proxy.setRule(withTimeout(100))
-    expect(await outcomeOf(proxy.target)).toBe(504)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(504)
     expect(requests).toBeLessThan(2)
   })
 
@@ -182,7 +187,7 @@ describe.each(['requestMs', 'backendRequestMs'])('the route timeout %s', (name) 
       ...withTimeout(100),
       backends: [{ weight: 1, backend: { endpoints, tls: { servername: 'a' } } }],
     })
-    expect(await outcomeOf(proxy.target)).toBe(504)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(504)
   })
 
   test.each([10, 1e10])('aborts a stalled response body of %d bytes', async (length) => {
@@ -190,13 +195,13 @@ describe.each(['requestMs', 'backendRequestMs'])('the route timeout %s', (name) 
       response.writeHead(200, { 'content-length': length }).write('a'),
     )
     await proxy.setRule(withTimeout(1000))
-    await expect(ask(proxy.target)).rejects.toThrow('aborted')
+    await expect(fetchFullResponse(proxy.target)).rejects.toThrow('aborted')
   })
 
   test('does not fire early if it exceeds the maximum timer delay', async () => {
     await using proxy = await startProxy((_, response) => setTimeout(() => response.end(), 50))
     await proxy.setRule(withTimeout(99_999 * 3_600_000))
-    expect(await outcomeOf(proxy.target)).toBe(200)
+    expect(await fetchRoutingOutcome(proxy.target)).toBe(200)
   })
 })
 
@@ -208,7 +213,7 @@ describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) 
       response.writeHead(404, 'No such provider', { 'set-cookie': ['a', 'b'] }).end('x'.repeat(500_000))
     }, scheme)
     for (let count = 0; count < 10; count++) {
-      expect(await ask(proxy.target)).toMatchObject({
+      expect(await fetchFullResponse(proxy.target)).toMatchObject({
         statusMessage: 'No such provider',
         headers: { 'set-cookie': ['a', 'b'] },
       })
@@ -226,7 +231,7 @@ describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) 
         (_, response) => response.writeHead(status, { 'content-length': 1e9 }).end(),
         scheme,
       )
-      expect(await ask({ ...proxy.target, method })).toMatchObject({
+      expect(await fetchFullResponse({ ...proxy.target, method })).toMatchObject({
         status,
         headers: { 'content-length': '1000000000' },
       })
@@ -244,11 +249,11 @@ describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) 
         scheme,
       )
       const received = bodies.map(async (_, index) => {
-        const response = await open({ ...proxy.target, headers: { index: String(index) } })
+        const response = await openHttpResponse({ ...proxy.target, headers: { index: String(index) } })
         await sleep(100 * (index % 2))
-        return digestOf(response)
+        return sha256OfStream(response)
       })
-      expect(await Promise.all(received)).toEqual(await Promise.all(bodies.map((body) => digestOf([body]))))
+      expect(await Promise.all(received)).toEqual(await Promise.all(bodies.map((body) => sha256OfStream([body]))))
       expect(proxy.log).toEqual([])
     },
   )
@@ -262,7 +267,7 @@ describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) 
           sending = response.writeHead(200, headers)
           response.flushHeaders()
         }, scheme)
-        const chunks = (await open(proxy.target))[Symbol.asyncIterator]()
+        const chunks = (await openHttpResponse(proxy.target))[Symbol.asyncIterator]()
         for (const chunk of 'abc') {
           sending?.write(chunk)
           expect(String((await chunks.next()).value)).toBe(chunk)
@@ -278,7 +283,7 @@ describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) 
         await using proxy = await startProxy((_, response) => {
           sending = source.pipe(response.writeHead(200, headers))
         }, scheme)
-        const response = await open(proxy.target)
+        const response = await openHttpResponse(proxy.target)
         await expect.poll(async () => megabytes - (await sleep(200).then(() => megabytes))).toBe(0)
         expect(megabytes).toBeLessThan(100)
         response.destroy()

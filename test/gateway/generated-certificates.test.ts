@@ -1,21 +1,21 @@
 import { X509Certificate } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { DAY_MS } from '../../src/base/tls/x509-library.ts'
-import { GeneratedCertificates } from '../../src/gateway/generated-certificates.ts'
-import type { Resource } from '../deploy/kubernetes.ts'
-import { resource, SETTINGS } from './objects.ts'
+import { ListenerCertificateIssuer } from '../../src/gateway/generated-certificates.ts'
+import type { KubernetesResource } from '../deploy/kubernetes.ts'
+import { buildKubeResource, TEST_GATEWAY_SETTINGS } from './objects.ts'
 
 async function createIssuer() {
-  const issuer = new GeneratedCertificates(SETTINGS)
+  const issuer = new ListenerCertificateIssuer(TEST_GATEWAY_SETTINGS)
   const update = (hostname: string, data?: object, days = 0) =>
     issuer.update(
-      { findData: () => resource('Secret', 'authority', { data }) },
+      { findData: () => buildKubeResource('Secret', 'authority', { data }) },
       [hostname],
       new Date(Date.now() + days * DAY_MS),
     )
-  const [write]: Resource[] = (await update('example.com')).writes
+  const [write]: KubernetesResource[] = (await update('example.com')).writes
   const data = { 'ca.crt': btoa(write.body.stringData['ca.crt']), 'ca.key': btoa(write.body.stringData['ca.key']) }
-  const certificateFor = async (hostname: string, days = 0): Promise<Resource> =>
+  const certificateFor = async (hostname: string, days = 0): Promise<KubernetesResource> =>
     (await update(hostname, data, days)).certificates.get(hostname)
   return { update, certificateFor }
 }

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /** A request on a new connection. With `ca` it uses TLS and verifies the certificate. */
-export interface Question {
+export interface GatewayTestRequest {
   readonly address: string
   readonly port?: number
   readonly host?: string
@@ -22,14 +22,14 @@ export interface Question {
 }
 
 /** Resolves once the headers have arrived. The caller reads or destroys the body. */
-export function open({
+export function openHttpResponse({
   address,
   host = address,
   headers,
   body,
   connectMs,
   ...rest
-}: Question): Promise<IncomingMessage> {
+}: GatewayTestRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const options = { ...rest, host: address, agent: false, headers: { host, ...headers } }
     const request = (rest.ca ? httpsRequest : httpRequest)(options, resolve).on('error', reject).end(body)
@@ -39,21 +39,21 @@ export function open({
 }
 
 /** `echoed` is the request as an echo server received it. */
-export async function ask(request: Question) {
-  const response = await open(request)
+export async function fetchFullResponse(request: GatewayTestRequest) {
+  const response = await openHttpResponse(request)
   const body = await text(response)
   const { statusCode: status, statusMessage, headers } = response
   return { status, statusMessage, headers, body, echoed: headers['x-backend'] && body ? JSON.parse(body) : undefined }
 }
 
 /** The name of the echo server that responded. Otherwise the status, with the location if it is a redirect. */
-export async function outcomeOf(request: Question): Promise<unknown> {
-  const { status, headers } = await ask(request)
+export async function fetchRoutingOutcome(request: GatewayTestRequest): Promise<unknown> {
+  const { status, headers } = await fetchFullResponse(request)
   return headers['x-backend'] ?? (headers.location ? `${status} ${headers.location}` : status)
 }
 
 /** Responds with its name and the request. Like the conformance suite's backend, it waits for `?delay=1s`. */
-export function echo(name: string): RequestListener {
+export function createEchoHandler(name: string): RequestListener {
   return async (request, response) => {
     const { method, url, headers } = request
     const body = await text(request).catch(() => '')
@@ -63,7 +63,7 @@ export function echo(name: string): RequestListener {
 }
 
 /** SHA-256 of a body, in hex. */
-export async function digestOf(body: AsyncIterable<Buffer> | Iterable<Buffer>): Promise<string> {
+export async function sha256OfStream(body: AsyncIterable<Buffer> | Iterable<Buffer>): Promise<string> {
   const hash = createHash('sha256')
   for await (const bytes of body) hash.update(bytes)
   return hash.digest('hex')

@@ -3,10 +3,10 @@ import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, test } from 'vitest'
 import { createLog, silentLog } from '../../src/base/log.ts'
-import { ApiClient } from '../../src/gateway/kubernetes/api-client.ts'
-import { Reflector } from '../../src/gateway/kubernetes/reflector.ts'
-import { Watches, type WatchReader } from '../../src/gateway/kubernetes/watches.ts'
-import { Writer } from '../../src/gateway/kubernetes/writer.ts'
+import { KubeApiClient } from '../../src/gateway/kubernetes/api-client.ts'
+import { KubeReflector } from '../../src/gateway/kubernetes/reflector.ts'
+import { KubeWatchCache, type WatchCacheReader } from '../../src/gateway/kubernetes/watches.ts'
+import { KubeWriteQueue } from '../../src/gateway/kubernetes/writer.ts'
 
 /** A fake API server whose responses the test controls, for cases that are rare or slow with a real one. */
 
@@ -15,7 +15,7 @@ async function startApi() {
   const server = createServer((_, response) => waiting.push(response)).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-  const client = new ApiClient({ server: url, namespace: '', tls: {}, readToken: async () => undefined })
+  const client = new KubeApiClient({ server: url, namespace: '', tls: {}, readToken: async () => undefined })
   return {
     client,
     log: silentLog(),
@@ -41,7 +41,7 @@ const page = (name: string, next = '') => ({ metadata: { resourceVersion: '5', c
 
 test('a Kubernetes reflector lists in pages, resumes from a bookmark, and relists after 410', async () => {
   await using api = await startApi()
-  using reflector = new Reflector({ path: '/things' }, api)
+  using reflector = new KubeReflector({ path: '/things' }, api)
   const keys = () => [...(reflector.objects?.keys() ?? [])]
   await api.respond('limit=', 200, page('a', 'more'))
   await api.respond('continue=more', 200, page('b'))
@@ -61,7 +61,7 @@ test('a Kubernetes reflector lists in pages, resumes from a bookmark, and relist
 
 test('a Kubernetes list that is denied with 403 is never treated as empty', async () => {
   await using api = await startApi()
-  using watches = new Watches(api)
+  using watches = new KubeWatchCache(api)
   const read = () => watches.read(async (reader) => reader.list({ path: '/things' }))
   await read()
   await api.respond('limit=', 403)
@@ -71,8 +71,8 @@ test('a Kubernetes list that is denied with 403 is never treated as empty', asyn
 
 test('a watched Secret stays cached through a brief 403, and its watch stops when it is unused', async () => {
   await using api = await startApi()
-  using watches = new Watches(api)
-  const find = async (reader: WatchReader) => reader.find({ path: '/secrets', name: 'a' })
+  using watches = new KubeWatchCache(api)
+  const find = async (reader: WatchCacheReader) => reader.find({ path: '/secrets', name: 'a' })
   expect(await watches.read(find)).toBeUndefined()
   await api.respond('fieldSelector=metadata.name%3Da', 200, page('a'))
   await api.respond('watch=true', 403)
@@ -86,7 +86,7 @@ test('a watched Secret stays cached through a brief 403, and its watch stops whe
 
 test('an identical Kubernetes write is retried only after a backoff', async () => {
   await using api = await startApi()
-  using writer = new Writer(api.client, api.log)
+  using writer = new KubeWriteQueue(api.client, api.log)
   const want = (resourceVersion: string) =>
     writer.replace([{ id: 'a', method: 'PATCH', path: '/a', body: { resourceVersion } }])
   const start = performance.now()
@@ -102,7 +102,7 @@ test.each([
   ['an error in the watch', 200, {}, { type: 'ERROR', object: { code: 429, details: { retryAfterSeconds: 1 } } }],
 ])('a Kubernetes reflector honors the retry delay from %s', async (_, status, headers, body) => {
   await using api = await startApi()
-  using _reflector = new Reflector({ path: '/things' }, api)
+  using _reflector = new KubeReflector({ path: '/things' }, api)
   await api.respond('limit=', 200, page('a'))
   const watch = await api.next('watch=true')
   const start = performance.now()
@@ -114,7 +114,10 @@ test.each([
 test('a Retry-After response delays all Kubernetes writes', async () => {
   await using api = await startApi()
   const failed = Promise.withResolvers<void>()
-  using writer = new Writer(api.client, createLog({ level: 'warn', format: 'json' }, { write: () => failed.resolve() }))
+  using writer = new KubeWriteQueue(
+    api.client,
+    createLog({ level: 'warn', format: 'json' }, { write: () => failed.resolve() }),
+  )
   writer.replace([{ id: 'a', method: 'PATCH', path: '/a', body: {} }])
   const response = await api.next('/a')
   const start = performance.now()

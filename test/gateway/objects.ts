@@ -1,13 +1,13 @@
-import type { Cluster } from '../../src/gateway/kubernetes/cluster.ts'
-import { GATEWAY_GROUP } from '../../src/gateway/kubernetes/gateway-api.ts'
-import { keyOf } from '../../src/gateway/kubernetes/objects.ts'
-import { type Plan, reconcile } from '../../src/gateway/reconcile/reconcile.ts'
+import type { ClusterSnapshot } from '../../src/gateway/kubernetes/cluster.ts'
+import { GATEWAY_API_GROUP } from '../../src/gateway/kubernetes/gateway-api.ts'
+import { getNamespacedName } from '../../src/gateway/kubernetes/objects.ts'
+import { type ReconcilePlan, reconcileGateways } from '../../src/gateway/reconcile/reconcile.ts'
 import type { GatewaySettings } from '../../src/gateway/settings.ts'
-import type { Resource } from '../deploy/kubernetes.ts'
+import type { KubernetesResource } from '../deploy/kubernetes.ts'
 
 /** Objects with their defaults, as the API server returns them, for tests without a cluster. All share a namespace. */
 
-export const SETTINGS: GatewaySettings = {
+export const TEST_GATEWAY_SETTINGS: GatewaySettings = {
   controllerName: 'terramirror.dev/gateway',
   namespace: 'ns',
   watchNamespaces: [],
@@ -16,12 +16,12 @@ export const SETTINGS: GatewaySettings = {
   authoritySecret: 'authority',
   certificateDomains: ['example.com'],
 }
-export const NOW = '2030-01-01T00:00:00Z'
+export const RECONCILE_TIMESTAMP = '2030-01-01T00:00:00Z'
 
 let created = 0
 
 /** Each object is newer than the previous one. */
-export function resource(kind: string, name: string, fields: object = {}): Resource {
+export function buildKubeResource(kind: string, name: string, fields: object = {}): KubernetesResource {
   const creationTimestamp = new Date(++created * 1000).toISOString()
   return {
     kind,
@@ -30,32 +30,37 @@ export function resource(kind: string, name: string, fields: object = {}): Resou
   }
 }
 
-export function gateway(listeners: object[] = [{}], spec: object = {}, name = 'main'): Resource {
+export function buildGateway(listeners: object[] = [{}], spec: object = {}, name = 'main'): KubernetesResource {
   const defaults = { port: 80, protocol: 'HTTP', allowedRoutes: { namespaces: { from: 'Same' } } }
   const complete = listeners.map((each, index) => ({ name: `l${index}`, ...defaults, ...each }))
-  return resource('Gateway', name, { spec: { gatewayClassName: 'ours', listeners: complete, ...spec } })
+  return buildKubeResource('Gateway', name, { spec: { gatewayClassName: 'ours', listeners: complete, ...spec } })
 }
 
-export function route(rules: object[] = [{}], name = 'route'): Resource {
+export function buildHttpRoute(rules: object[] = [{}], name = 'route'): KubernetesResource {
   const defaults = {
     matches: [{ path: { type: 'PathPrefix', value: '/' } }],
     backendRefs: [{ group: '', kind: 'Service', name: 'backend', port: 80, weight: 1 }],
   }
-  const parentRefs = [{ group: GATEWAY_GROUP, kind: 'Gateway', name: 'main' }]
-  return resource('HTTPRoute', name, { spec: { parentRefs, rules: rules.map((each) => ({ ...defaults, ...each })) } })
+  const parentRefs = [{ group: GATEWAY_API_GROUP, kind: 'Gateway', name: 'main' }]
+  return buildKubeResource('HTTPRoute', name, {
+    spec: { parentRefs, rules: rules.map((each) => ({ ...defaults, ...each })) },
+  })
 }
 
 /** The plan for these objects, our class, and the Service `backend`, which has no endpoints. */
-export function plan(objects: Resource[], overrides: Partial<Cluster> = {}): Plan {
+export function reconcileObjects(
+  objects: KubernetesResource[],
+  overrides: Partial<ClusterSnapshot> = {},
+): ReconcilePlan {
   const all = [
-    resource('GatewayClass', 'ours', { spec: { controllerName: SETTINGS.controllerName } }),
-    resource('Service', 'backend', {
+    buildKubeResource('GatewayClass', 'ours', { spec: { controllerName: TEST_GATEWAY_SETTINGS.controllerName } }),
+    buildKubeResource('Service', 'backend', {
       spec: { type: 'ClusterIP', ports: [{ name: 'web', port: 80, protocol: 'TCP' }] },
     }),
     ...objects,
   ]
   const ofKind = (wanted: string) => all.filter(({ kind }) => kind === wanted)
-  const cluster: Cluster = {
+  const cluster: ClusterSnapshot = {
     bundleVersions: ['v1.6.1'],
     missingCrds: [],
     gatewayClasses: ofKind('GatewayClass'),
@@ -64,10 +69,10 @@ export function plan(objects: Resource[], overrides: Partial<Cluster> = {}): Pla
     grants: [],
     backendTlsPolicies: ofKind('BackendTLSPolicy'),
     namespaces: new Map(),
-    services: new Map(ofKind('Service').map((each) => [keyOf(each), each])),
+    services: new Map(ofKind('Service').map((each) => [getNamespacedName(each), each])),
     endpointSlices: new Map(),
     findData: (kind, _, name) => ofKind(kind).find(({ metadata }) => metadata.name === name) ?? 'does not exist',
     ...overrides,
   }
-  return reconcile({ cluster, settings: SETTINGS, generated: new Map(), now: NOW })
+  return reconcileGateways({ cluster, settings: TEST_GATEWAY_SETTINGS, generated: new Map(), now: RECONCILE_TIMESTAMP })
 }

@@ -2,7 +2,7 @@ import { Readable } from 'node:stream'
 import type { z } from 'zod'
 import type { JobEvent } from '../../src/admin-api/jobs.ts'
 
-export interface SeenRequest {
+export interface RecordedAdminRequest {
   readonly method: string
   /** Below `/admin/api/v1/`, percent-decoded. */
   readonly path: string
@@ -11,20 +11,22 @@ export interface SeenRequest {
   readonly body: unknown
 }
 
-export interface RouteAnswer {
+export interface StubRouteResponse {
   readonly status?: number
   readonly headers?: Record<string, string>
   readonly body: unknown
 }
 
-type Handler = (request: SeenRequest) => RouteAnswer | Promise<RouteAnswer> | AsyncIterable<JobEvent>
+type Handler = (
+  request: RecordedAdminRequest,
+) => StubRouteResponse | Promise<StubRouteResponse> | AsyncIterable<JobEvent>
 
 /** The only token that the stub accepts. */
-export const TOKEN = 'stand-in-token'
+export const STUB_ADMIN_TOKEN = 'stand-in-token'
 
 /** Responds like the admin API, with the routes that a test registers. Other requests get 404. */
-export class AdminRoutes {
-  readonly requests: SeenRequest[] = []
+export class StubAdminRoutes {
+  readonly requests: RecordedAdminRequest[] = []
   readonly #routes = new Map<string, Handler>()
 
   /** Registers a fixed response for a route such as `GET packages`. The body must match the schema. */
@@ -40,7 +42,7 @@ export class AdminRoutes {
 
   readonly respond = async (request: Request): Promise<Response> => {
     const seen = await readRequest(request)
-    if (request.headers.get('authorization') !== `Bearer ${TOKEN}`) return errorResponse(401, 'UNAUTHORIZED')
+    if (request.headers.get('authorization') !== `Bearer ${STUB_ADMIN_TOKEN}`) return errorResponse(401, 'UNAUTHORIZED')
     if (seen === undefined) return errorResponse(404, 'ROUTE_NOT_FOUND')
     this.requests.push(seen)
     const handler = this.#routes.get(`${seen.method} ${seen.path}`)
@@ -52,11 +54,11 @@ export class AdminRoutes {
   }
 }
 
-export function problem(code: string, error: string): RouteAnswer['body'] {
+export function adminErrorBody(code: string, error: string): StubRouteResponse['body'] {
   return { error, code, request_id: 'req-1' }
 }
 
-async function readRequest(request: Request): Promise<SeenRequest | undefined> {
+async function readRequest(request: Request): Promise<RecordedAdminRequest | undefined> {
   const url = new URL(request.url)
   const body = await request.text()
   const [, path] = /^\/admin\/api\/v1\/(.*)$/.exec(url.pathname) ?? []
@@ -80,5 +82,5 @@ function streamEvents(events: AsyncIterable<JobEvent>): Response {
 }
 
 function errorResponse(status: number, code: string): Response {
-  return Response.json(problem(code, `refused: ${code}`), { status })
+  return Response.json(adminErrorBody(code, `refused: ${code}`), { status })
 }

@@ -5,10 +5,10 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { getRequestListener } from '@hono/node-server'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
-import { AdminRoutes, TOKEN } from './admin-routes.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
+import { STUB_ADMIN_TOKEN, StubAdminRoutes } from './admin-routes.ts'
 
-export interface StandInOptions {
+export interface StubAdminServerOptions {
   /** The certificate's names. Defaults to those of this machine. */
   readonly names?: string[]
   readonly validity?: { notBefore: Date; notAfter: Date }
@@ -22,7 +22,7 @@ export interface StandInOptions {
  * A stub admin API over real TLS or a Unix socket, for commands that run as processes and for tests of TLS trust. Other
  * tests use `MockedAdminApi`.
  */
-export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
+export class StubAdminServer extends StubAdminRoutes implements AsyncDisposable {
   readonly directory: string
   readonly url: string
   /** The CA that issued its certificate. */
@@ -40,12 +40,12 @@ export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
     server.on('request', getRequestListener(this.respond, { overrideGlobalObjects: false }))
   }
 
-  static async start(options: StandInOptions = {}): Promise<AdminStandIn> {
+  static async start(options: StubAdminServerOptions = {}): Promise<StubAdminServer> {
     const { names = ['localhost', '127.0.0.1'], validity, socket, keepIn } = options
     const directory = await mkdtemp(join(tmpdir(), 'admin-stand-in-'))
-    const ca = await createTestAuthority()
+    const ca = await createTestCa()
     await writeFile(join(directory, 'ca.pem'), ca.caPem)
-    await writeFile(join(directory, 'token'), `${TOKEN}\n`)
+    await writeFile(join(directory, 'token'), `${STUB_ADMIN_TOKEN}\n`)
     const identity = await ca.issue(names, validity)
     if (keepIn !== undefined) {
       await writeFile(join(keepIn, 'cert.pem'), identity.cert)
@@ -54,7 +54,7 @@ export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
     const server = socket === undefined ? createHttpsServer(identity) : createHttpServer()
     await new Promise<void>((resolve) => server.listen(socket ?? 0, resolve))
     const url = socket === undefined ? `https://localhost:${(server.address() as AddressInfo).port}/` : `unix:${socket}`
-    return new AdminStandIn(directory, server, url)
+    return new StubAdminServer(directory, server, url)
   }
 
   /** Options by which a command finds and trusts it. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { formatItem, parseItem } from '../../src/operator/item.ts'
+import { formatItemArgument, parseItemArgument } from '../../src/operator/item.ts'
 
 const aws = { kind: 'provider', path: ['hashicorp', 'aws'] }
 const vpc = { kind: 'module', path: ['terraform-aws-modules', 'vpc', 'aws'] }
@@ -19,7 +19,7 @@ describe('parseItemArgument', () => {
     [['terraform-aws-modules/vpc/aws', '5.1.0'], { ...vpc, version: '5.1.0' }],
     [['registry.terraform.io/terraform-aws-modules/vpc/aws'], { ...vpc, origin: 'registry.terraform.io' }],
   ])('parses the item arguments %j', (args, item) => {
-    expect(parseItem(args)).toEqual(item)
+    expect(parseItemArgument(args)).toEqual(item)
   })
 
   test.each([
@@ -31,7 +31,7 @@ describe('parseItemArgument', () => {
     [['terraform-aws-modules/vpc/aws', '5.1.0', 'linux_amd64'], 'modules have no platforms'],
     [['hashicorp/aws', '1.0.0', 'linux_amd64', 'more'], 'got 4 arguments'],
   ])('rejects the item arguments %j as a usage error', (args, reason) => {
-    expect(() => parseItem(args)).toThrow(
+    expect(() => parseItemArgument(args)).toThrow(
       expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) }),
     )
   })
@@ -41,6 +41,6 @@ describe('parseItemArgument', () => {
     'hashicorp/aws 5.100.0',
     'acme.example/a/b/c 1.0.0',
   ])('the item name %s is unchanged after parsing and formatting', (text) => {
-    expect(formatItem(parseItem([text]))).toBe(text)
+    expect(formatItemArgument(parseItemArgument([text]))).toBe(text)
   })
 })

@@ -4,10 +4,10 @@ import { createMessage, generateKey, sign } from 'openpgp'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { PurgeResult } from '../../src/admin-api/changes.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
-import { problem, type RouteAnswer } from './admin-routes.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { adminErrorBody, type StubRouteResponse } from './admin-routes.ts'
 import { MockedAdminApi } from './mocked-admin-api.ts'
-import { cachedPackage, statistics } from './samples.ts'
+import { SAMPLE_STATISTICS, samplePackage } from './samples.ts'
 
 let api: MockedAdminApi
 
@@ -20,19 +20,19 @@ const run = (...args: string[]) => runCommand([...args, ...api.options])
 const TOO_OLD = { code: 1, stderr: expect.stringContaining('is too old') }
 
 /** Stubs a route of the first release, which rejects unknown parameters with this exact message. */
-function stubOldRoute(route: string, known: string, response: RouteAnswer): void {
+function stubOldRoute(route: string, known: string, response: StubRouteResponse): void {
   api.route(route, ({ query, body }) => {
     const problems = Object.entries({ query, body }).flatMap(([part, values]) =>
       Object.keys(values ?? {}).flatMap((key) => (known.split(' ').includes(key) ? [] : `${part}.${key}: unknown`)),
     )
-    const rejection = { ...Object(problem('REQUEST_INVALID', 'the request is not valid')), problems }
+    const rejection = { ...Object(adminErrorBody('REQUEST_INVALID', 'the request is not valid')), problems }
     return problems.length === 0 ? response : { status: 400, body: rejection }
   })
 }
 
 function stubPackages(): void {
   const items = [{ version: '5.1.0' }, { version: '5.2.0' }, { version: '5.2.0', platform: 'darwin_arm64' }]
-  stubOldRoute('GET packages', 'origin namespace type limit', { body: { items: items.map(cachedPackage), next: null } })
+  stubOldRoute('GET packages', 'origin namespace type limit', { body: { items: items.map(samplePackage), next: null } })
 }
 
 test('show and purge filter by version and platform themselves if an older mirror cannot', async () => {
@@ -57,7 +57,7 @@ test.each([
   'the record git-bundles/a.example/b belongs to no export',
   'body: needs a Content-Length',
 ])("an older mirror's error is recognized as a missing feature: %s", async (text) => {
-  api.route('GET stats', () => ({ status: 400, body: problem('REQUEST_INVALID', text) }))
+  api.route('GET stats', () => ({ status: 400, body: adminErrorBody('REQUEST_INVALID', text) }))
   expect(await run('stats')).toMatchObject(TOO_OLD)
 })
 
@@ -68,7 +68,7 @@ test.each([
 ] as [string, string[], object][])(
   'warm fails only if an older mirror would silently skip something: %s %j',
   async (name, options, result) => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     for (const each of ['main.tf', name]) await writeFile(join(tempDir.path, each), '')
     const plan = { items: [], bytes: 0, unknownSizes: 0 }
     stubOldRoute('POST warm', 'providers modules lockFiles configuration platforms followModules dryRun', {
@@ -79,31 +79,31 @@ test.each([
 )
 
 test('warm flags -var arguments in its request, so that an older mirror cannot ignore them', async () => {
-  await using tempDir = await makeTempFolder()
+  await using tempDir = await createTempDirectory()
   await writeFile(join(tempDir.path, 'main.tf'), '')
   await run('warm', tempDir.path, '--env', 'TF_CLI_ARGS=-var a=1')
   expect(api.requests).toMatchObject([{ body: { checkout: { hasArguments: true } } }])
 })
 
 test('import does not let an older mirror silently ignore a signature', async () => {
-  await using tempDir = await makeTempFolder()
+  await using tempDir = await createTempDirectory()
   const file = join(tempDir.path, 'mirror.tar')
   const { privateKey } = await generateKey({ userIDs: { name: 'Transfers' }, format: 'object' })
   const message = await createMessage({ binary: Buffer.from('{}') })
   await writeFile(file, '{}')
   await writeFile(`${file}.asc`, await sign({ message, signingKeys: privateKey, detached: true }))
   stubOldRoute('POST import', '', { body: { items: [], next: null } })
-  api.route('GET stats', () => ({ body: statistics }))
+  api.route('GET stats', () => ({ body: SAMPLE_STATISTICS }))
   expect(await run('import', file, '--signature', `${file}.asc`)).toMatchObject(TOO_OLD)
   expect(await run('import', file)).toMatchObject({ code: 0, stderr: expect.stringContaining('not verifying') })
 })
 
 test('export requires --replica if an older mirror cannot export its whole fleet', async () => {
-  await using tempDir = await makeTempFolder()
+  await using tempDir = await createTempDirectory()
   const file = join(tempDir.path, 'mirror.tar')
   stubOldRoute('GET export', 'prefix', { body: 'tar', headers: { 'terramirror-items': '1' } })
   let replica: string | undefined = 'a'
-  api.route('GET stats', () => ({ body: { ...statistics, replica } }))
+  api.route('GET stats', () => ({ body: { ...SAMPLE_STATISTICS, replica } }))
   expect(await run('export', file)).toMatchObject(TOO_OLD)
   expect((await run('export', file, '--replica')).code).toBe(0)
   replica = undefined

@@ -7,24 +7,24 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Job, JobWithItems } from '../../src/admin-api/jobs.ts'
-import { PackagePage } from '../../src/admin-api/stock.ts'
-import { WarmStarted } from '../../src/admin-api/warm.ts'
-import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
+import { CachedPackagePage } from '../../src/admin-api/stock.ts'
+import { WarmStartedResponse } from '../../src/admin-api/warm.ts'
+import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { PROGRAM, QUOTED_PROGRAM } from '../programs.ts'
-import { AdminStandIn } from './admin-stand-in.ts'
-import { cachedPackage, finishedJob, job } from './samples.ts'
+import { StubAdminServer } from './admin-stand-in.ts'
+import { sampleFinishedJob, samplePackage, sampleRunningJob } from './samples.ts'
 
 const [NODE, MAIN = ''] = PROGRAM
 const SOURCE = fileURLToPath(new URL('../../src/main.ts', import.meta.url))
 
-let api: AdminStandIn
+let api: StubAdminServer
 
 beforeAll(async () => {
-  api = await AdminStandIn.start()
+  api = await StubAdminServer.start()
   // A list without an end.
   api.route('GET packages', ({ query }) => ({
-    body: PackagePage.parse({
-      items: Array.from({ length: 500 }, () => cachedPackage()),
+    body: CachedPackagePage.parse({
+      items: Array.from({ length: 500 }, () => samplePackage()),
       next: String(Number(query.cursor ?? 0) + 1),
     }),
   }))
@@ -33,7 +33,7 @@ afterAll(() => api[Symbol.asyncDispose]())
 
 /** Runs a shell line in which `terramirror` is the program, and `$options` point it at the stub server. */
 async function shell(line: string): Promise<{ code: number; stdout: string; stderr: string }> {
-  const env = { ...PROCESS_ENV, options: api.options.join(' ') }
+  const env = { ...MIRROR_PROCESS_ENV, options: api.options.join(' ') }
   const child = spawn('sh', ['-c', `terramirror() { ${QUOTED_PROGRAM} "$@"; }; ${line}`], {
     env,
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -87,20 +87,20 @@ describe('the exit code', () => {
 
 test('SIGTERM cancels the running job, and reports that without escape sequences', async () => {
   let isCancelled = false
-  api.respondWith('POST warm', WarmStarted, job(), 202)
+  api.respondWith('POST warm', WarmStartedResponse, sampleRunningJob(), 202)
   api.route('GET jobs/job-1/events', async function* () {
     while (!isCancelled) {
-      yield { event: 'job' as const, data: job() }
+      yield { event: 'job' as const, data: sampleRunningJob() }
       await new Promise((resolve) => setTimeout(resolve, 50))
     }
-    yield { event: 'job' as const, data: finishedJob({ done: 1 }, { state: 'cancelled' }) }
+    yield { event: 'job' as const, data: sampleFinishedJob({ done: 1 }, { state: 'cancelled' }) }
   })
-  api.respondWith('GET jobs/job-1', JobWithItems, { ...finishedJob({}), items: [], next: null })
+  api.respondWith('GET jobs/job-1', JobWithItems, { ...sampleFinishedJob({}), items: [], next: null })
   api.route('DELETE jobs/job-1', () => {
     isCancelled = true
-    return { body: Job.parse(job()) }
+    return { body: Job.parse(sampleRunningJob()) }
   })
-  const child = spawn(NODE, [MAIN, 'warm', 'hashicorp/aws', ...api.options], { env: PROCESS_ENV })
+  const child = spawn(NODE, [MAIN, 'warm', 'hashicorp/aws', ...api.options], { env: MIRROR_PROCESS_ENV })
   const output = Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
   await expect.poll(() => api.requests.some(({ path }) => path === 'jobs/job-1/events')).toBe(true)
   child.kill('SIGTERM')
@@ -115,7 +115,7 @@ test('"list" loads no server code, and --help loads no command code', async () =
     'import { registerHooks } from "node:module"; registerHooks({ load: (url, context, next) => { console.error(url); return next(url, context) } })'
   const loads = async (...args: string[]) => {
     const hook = `data:text/javascript,${encodeURIComponent(watch)}`
-    const run = promisify(execFile)(NODE, ['--import', hook, SOURCE, ...args], { env: PROCESS_ENV })
+    const run = promisify(execFile)(NODE, ['--import', hook, SOURCE, ...args], { env: MIRROR_PROCESS_ENV })
     const { stderr } = await run.catch((error: { stderr: string }) => error)
     const sources = new URL('../../src/', import.meta.url).href
     return stderr.split('\n').flatMap((url) => (url.startsWith(sources) ? url.slice(sources.length) : []))

@@ -1,16 +1,16 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { expect } from 'vitest'
-import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
+import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { requires } from '../prerequisites.ts'
-import { PROGRAM, quote } from '../programs.ts'
+import { PROGRAM, shellQuote } from '../programs.ts'
 
 /** True if `script` of util-linux can give a program a terminal. */
-export function terminalAvailable(): boolean {
+export function isPseudoTerminalAvailable(): boolean {
   return requires('script', spawnSync('script', ['-qec', 'true', '/dev/null']).status === 0)
 }
 
 /** A command that runs on a terminal of its own. */
-export interface TerminalRun extends AsyncDisposable {
+export interface PseudoTerminalSession extends AsyncDisposable {
   /** Everything that it has written, with all control sequences. */
   readonly screen: string
   /** Waits until the screen matches. */
@@ -21,10 +21,13 @@ export interface TerminalRun extends AsyncDisposable {
 }
 
 /** Runs the program with these arguments on a pseudo-terminal of 120 columns; `env` is added to its environment. */
-export function runOnTerminal(args: readonly string[], env: Readonly<Record<string, string>> = {}): TerminalRun {
-  const command = `stty cols 120; exec ${[...PROGRAM, ...args].map(quote).join(' ')}`
+export function runInPseudoTerminal(
+  args: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+): PseudoTerminalSession {
+  const command = `stty cols 120; exec ${[...PROGRAM, ...args].map(shellQuote).join(' ')}`
   const child = spawn('script', ['-qefc', command, '/dev/null'], {
-    env: { ...PROCESS_ENV, TERM: 'xterm', SHELL: '/bin/sh', ...env },
+    env: { ...MIRROR_PROCESS_ENV, TERM: 'xterm', SHELL: '/bin/sh', ...env },
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   let screen = ''

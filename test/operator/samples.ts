@@ -1,10 +1,10 @@
 import type { Job, JobItem } from '../../src/admin-api/jobs.ts'
 import type { CachedModule, CachedPackage } from '../../src/admin-api/stock.ts'
 
-export const TIME = '2026-11-30T10:00:00.000Z'
+export const SAMPLE_TIMESTAMP = '2026-11-30T10:00:00.000Z'
 
 /** A package of `hashicorp/aws`, as the API gives it. */
-export function cachedPackage(changes: Partial<CachedPackage> = {}): CachedPackage {
+export function samplePackage(changes: Partial<CachedPackage> = {}): CachedPackage {
   const parts = { origin: 'registry.terraform.io', namespace: 'hashicorp', type: 'aws', version: '5.100.0' }
   const cached = { ...parts, platform: 'linux_amd64', ...changes }
   return {
@@ -19,14 +19,14 @@ export function cachedPackage(changes: Partial<CachedPackage> = {}): CachedPacka
         keyId: '34365D9472D7468F',
         fingerprint: 'C874011F0AB405110D02105534365D9472D7468F',
         userId: 'HashiCorp Security <security@hashicorp.com>',
-        signedAt: TIME,
+        signedAt: SAMPLE_TIMESTAMP,
         keyExpired: false,
         weak: false,
       },
     },
     archiveUrl: 'https://releases.hashicorp.com/terraform-provider-aws/5.100.0/x.zip',
-    firstSeenAt: TIME,
-    cachedAt: TIME,
+    firstSeenAt: SAMPLE_TIMESTAMP,
+    cachedAt: SAMPLE_TIMESTAMP,
     lastUsedAt: null,
     hits: 7,
     pins: ['prod'],
@@ -35,7 +35,7 @@ export function cachedPackage(changes: Partial<CachedPackage> = {}): CachedPacka
 }
 
 /** A version of `terraform-aws-modules/vpc/aws`, as the API gives it. */
-export function cachedModule(changes: Partial<CachedModule> = {}): CachedModule {
+export function sampleModule(changes: Partial<CachedModule> = {}): CachedModule {
   return {
     item: 'registry.terraform.io/terraform-aws-modules/vpc/aws 5.1.0',
     origin: 'registry.terraform.io',
@@ -52,9 +52,9 @@ export function cachedModule(changes: Partial<CachedModule> = {}): CachedModule 
       otherSources: ['git::https://example.com/x.git'],
       providers: [{ source: 'registry.terraform.io/hashicorp/aws', version: '>= 5.0' }],
     },
-    firstSeenAt: TIME,
-    cachedAt: TIME,
-    lastUsedAt: TIME,
+    firstSeenAt: SAMPLE_TIMESTAMP,
+    cachedAt: SAMPLE_TIMESTAMP,
+    lastUsedAt: SAMPLE_TIMESTAMP,
     hits: 1,
     pins: [],
     ...changes,
@@ -62,13 +62,13 @@ export function cachedModule(changes: Partial<CachedModule> = {}): CachedModule 
 }
 
 /** A job that has just started. */
-export function job(changes: Partial<Job> = {}): Job {
+export function sampleRunningJob(changes: Partial<Job> = {}): Job {
   return {
     id: 'job-1',
     kind: 'warm',
     state: 'running',
-    createdAt: TIME,
-    startedAt: TIME,
+    createdAt: SAMPLE_TIMESTAMP,
+    startedAt: SAMPLE_TIMESTAMP,
     progress: { done: 0, total: 2, bytes: 0, totalBytes: 2_000_000 },
     outcomes: { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0 },
     ...changes,
@@ -76,10 +76,10 @@ export function job(changes: Partial<Job> = {}): Job {
 }
 
 /** `outcomes` has the number of items for each outcome. */
-export function finishedJob(outcomes: Partial<Job['outcomes']>, changes: Partial<Job> = {}): Job {
+export function sampleFinishedJob(outcomes: Partial<Job['outcomes']>, changes: Partial<Job> = {}): Job {
   const all = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0, ...outcomes }
   const total = Object.values(all).reduce((sum, count) => sum + count, 0)
-  return job({
+  return sampleRunningJob({
     state: 'done',
     finishedAt: '2026-11-30T10:03:20.000Z',
     progress: { done: total, total, bytes: 2_000_000, totalBytes: 2_000_000 },
@@ -88,7 +88,7 @@ export function finishedJob(outcomes: Partial<Job['outcomes']>, changes: Partial
   })
 }
 
-export function badItem(changes: Partial<JobItem> = {}): JobItem {
+export function sampleFailedJobItem(changes: Partial<JobItem> = {}): JobItem {
   return {
     item: 'registry.terraform.io/acme/widget 1.0.0 linux_amd64',
     outcome: 'refused',
@@ -100,8 +100,8 @@ export function badItem(changes: Partial<JobItem> = {}): JobItem {
 }
 
 /** The statistics of a mirror that is in use. */
-export const statistics = {
-  startedAt: TIME,
+export const SAMPLE_STATISTICS = {
+  startedAt: SAMPLE_TIMESTAMP,
   mode: 'online' as const,
   packages: { count: 12, bytes: 3_000_000_000 },
   modules: { count: null, bytes: null },
@@ -111,7 +111,7 @@ export const statistics = {
   sentBytes: 30_000_000_000,
   receivedBytes: 3_000_000_000,
   savedBytes: 27_000_000_000,
-  top: [{ item: 'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64', hits: 80, lastUsedAt: TIME }],
+  top: [{ item: 'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64', hits: 80, lastUsedAt: SAMPLE_TIMESTAMP }],
   evictions: { items: 0, bytes: 0 },
   quarantine: { files: 0, bytes: 0 },
 }

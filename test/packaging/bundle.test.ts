@@ -7,16 +7,16 @@ import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { writeApplication } from '../../packaging/application.ts'
-import { UNBUNDLED } from '../../src/base/runtime/unbundled.ts'
-import { askAdmin } from '../fixtures/admin-client.ts'
+import { writeApplicationDirectory } from '../../packaging/application.ts'
+import { UNBUNDLED_PACKAGES } from '../../src/base/runtime/unbundled.ts'
+import { requestAdmin } from '../fixtures/admin-client.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
+import { MIRROR_PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { createOriginKey } from '../fixtures/origin/origin-key.ts'
-import { createTestAuthority } from '../fixtures/tls-fixture.ts'
+import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { runsAsRoot } from '../prerequisites.ts'
-import { STRANGER } from './stranger.ts'
+import { ARBITRARY_UID } from './stranger.ts'
 
 const run = promisify(execFile)
 
@@ -27,7 +27,7 @@ let origin: TestOrigin
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-bundle-'))
   await chmod(directory, 0o755)
-  await writeApplication(join(directory, 'program'))
+  await writeApplicationDirectory(join(directory, 'program'))
   main = join(directory, 'program/dist/terramirror.js')
   origin = await startOrigin()
 })
@@ -56,7 +56,7 @@ describe('the bundled program', () => {
     // Only an error message of the AWS SDK names it.
     imported.delete('@aws-sdk/signature-v4a')
     const foreign = [...imported].filter((name) => !isBuiltin(name) && !files.includes(name.replace(/^\.\//, '')))
-    expect(UNBUNDLED).toEqual(expect.arrayContaining(foreign))
+    expect(UNBUNDLED_PACKAGES).toEqual(expect.arrayContaining(foreign))
   })
 
   test('loads only zod and semver for the exec shim, and no login or server code', async () => {
@@ -77,7 +77,7 @@ describe('the bundled program', () => {
   })
 
   test('verifies, serves and hashes a provider with a secp256k1 signature outside the source tree', async () => {
-    const key = await createOriginKey({ algorithm: 'secp256k1' })
+    const key = await createOriginSigningKey({ algorithm: 'secp256k1' })
     const { sha256, body } = (await origin.publish({ provider: 'acme/rare', version: '1.0.0', key })).package(
       'linux_amd64',
     )
@@ -127,11 +127,11 @@ describe('the bundled program', () => {
       await mkdir(join(program, 'dist'), { recursive: true })
       await writeFile(join(program, 'dist/admin-app.js'), 'throw new Error("another version")')
       const body = { lockFiles: ['# empty'], dryRun: true }
-      expect((await askAdmin(mirror, '/warm', { method: 'POST', body })).json).toMatchObject({ items: [] })
+      expect((await requestAdmin(mirror, '/warm', { method: 'POST', body })).json).toMatchObject({ items: [] })
       const configuration = { 'main.tf': 'module "a" {\n source = regex("./a", "./ab")\n}', 'a/main.tf': '' }
-      const evaluated = await askAdmin(mirror, '/warm', { method: 'POST', body: { configuration, dryRun: true } })
+      const evaluated = await requestAdmin(mirror, '/warm', { method: 'POST', body: { configuration, dryRun: true } })
       expect(evaluated.json).toMatchObject({ coverage: { notCovered: [] } })
-      expect((await askAdmin(mirror, '/stats')).status).toBe(200)
+      expect((await requestAdmin(mirror, '/stats')).status).toBe(200)
     } finally {
       await rm(program, { recursive: true, force: true })
       await rename(old, program)
@@ -143,11 +143,14 @@ describe('the bundled program', () => {
 
   test('announces that it runs `serve` if no command is given, and points to --help', async () => {
     const free = ['--set', 'listen.port=0', '--set', `dataDir=${directory}/alone`]
-    const child = spawn(process.execPath, [main, ...free], { env: PROCESS_ENV, stdio: ['ignore', 'pipe', 'ignore'] })
+    const child = spawn(process.execPath, [main, ...free], {
+      env: MIRROR_PROCESS_ENV,
+      stdio: ['ignore', 'pipe', 'ignore'],
+    })
     const [first] = await once(child.stdout, 'data')
     child.kill('SIGKILL')
     expect(String(first)).toMatch(/^No command: running the mirror, as "terramirror serve" does\. .*--help/)
-    const { stdout } = await run(process.execPath, [main, '--help'], { env: PROCESS_ENV })
+    const { stdout } = await run(process.execPath, [main, '--help'], { env: MIRROR_PROCESS_ENV })
     expect(stdout).toContain('Without a command it runs the mirror')
   })
 
@@ -171,7 +174,7 @@ describe('the bundled program', () => {
   test('shows the original source files in stack traces', async () => {
     const breaks = 'import net from "node:net"; net.Server.prototype.listen = () => { throw new TypeError("broken") }'
     const args = ['--import', `data:text/javascript,${encodeURIComponent(breaks)}`, main, '--set', 'listen.tls=off']
-    const failed = run(process.execPath, [...args, '--set', `dataDir=${directory}/bug`], { env: PROCESS_ENV })
+    const failed = run(process.execPath, [...args, '--set', `dataDir=${directory}/bug`], { env: MIRROR_PROCESS_ENV })
     await expect(failed).rejects.toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/TypeError: broken\n(.*\n)*.*\bsrc\/server\/listener\/listener\.ts:\d+:\d+/),
@@ -225,7 +228,7 @@ describe('the compile cache', () => {
 
 describe('healthcheck', () => {
   async function check(config: string, ...args: string[]) {
-    const done = run(process.execPath, [main, 'healthcheck', '--config', config, ...args], { env: PROCESS_ENV })
+    const done = run(process.execPath, [main, 'healthcheck', '--config', config, ...args], { env: MIRROR_PROCESS_ENV })
     return done.then(
       () => ({ code: 0, stderr: '' }),
       ({ code, stderr }: { code: number; stderr: string }) => ({ code, stderr }),
@@ -233,7 +236,7 @@ describe('healthcheck', () => {
   }
 
   test('exits with 0 while the mirror responds, and otherwise with 1 and a one-line reason', async () => {
-    const ca = await createTestAuthority()
+    const ca = await createTestCa()
     const { cert, key } = await ca.issue(['mirror.example.test'])
     await writeFile(join(directory, 'cert.pem'), cert)
     await writeFile(join(directory, 'key.pem'), key)
@@ -261,15 +264,15 @@ describe('healthcheck', () => {
     await chmod(mirror.directory, 0o755)
     const config = ['--config', join(mirror.directory, 'config.yaml')]
     const token = (await readFile(join(mirror.dataDir, 'state/admin-token'), 'utf8')).trim()
-    const as = { uid: STRANGER, gid: STRANGER, cwd: '/' }
+    const as = { uid: ARBITRARY_UID, gid: ARBITRARY_UID, cwd: '/' }
     const { port } = new URL(mirror.url)
     await run(process.execPath, [main, 'healthcheck', ...config, '--set', `listen.port=${port}`], {
       ...as,
-      env: PROCESS_ENV,
+      env: MIRROR_PROCESS_ENV,
     })
     const stats = [main, 'stats', ...config, '--server', mirror.adminUrl]
-    await run(process.execPath, stats, { ...as, env: { ...PROCESS_ENV, TERRAMIRROR_ADMIN_TOKEN: token } })
-    await expect(run(process.execPath, stats, { ...as, env: PROCESS_ENV })).rejects.toMatchObject({
+    await run(process.execPath, stats, { ...as, env: { ...MIRROR_PROCESS_ENV, TERRAMIRROR_ADMIN_TOKEN: token } })
+    await expect(run(process.execPath, stats, { ...as, env: MIRROR_PROCESS_ENV })).rejects.toMatchObject({
       code: 1,
       stderr: expect.stringContaining('admin-token; run this as the user of the mirror'),
     })

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 
 /** One instruction of a Dockerfile, its continued lines joined and its build arguments filled in. */
-export interface Instruction {
+export interface DockerfileInstruction {
   /** Upper case: `RUN`. */
   readonly keyword: string
   /** The arguments, without flags. */
@@ -10,20 +10,24 @@ export interface Instruction {
   readonly flags: Readonly<Record<string, string>>
 }
 
-export interface Stage {
+export interface DockerfileStage {
   readonly name: string | undefined
   readonly base: string
-  readonly instructions: readonly Instruction[]
+  readonly instructions: readonly DockerfileInstruction[]
 }
 
 /** Reads the part of the Dockerfile language that ours uses. @throws Error for anything else */
-export function readDockerfile(file: string, given: Readonly<Record<string, string>> = {}): Stage[] {
+export function readDockerfile(file: string, given: Readonly<Record<string, string>> = {}): DockerfileStage[] {
   const text = readFileSync(file, 'utf8')
     .replaceAll(/^\s*#.*\n/gm, '')
     .replaceAll(/\\\n/g, ' ')
   const globals = new Map<string, string>()
-  const stages: { name: string | undefined; base: string; args: Map<string, string>; instructions: Instruction[] }[] =
-    []
+  const stages: {
+    name: string | undefined
+    base: string
+    args: Map<string, string>
+    instructions: DockerfileInstruction[]
+  }[] = []
   for (const line of text.split('\n').filter((each) => each.trim() !== '')) {
     const [, keyword = '', options = '', rest = ''] = /^([A-Z]+)\s+((?:--[a-z-]+=\S+\s+)*)(.*)$/.exec(line) ?? []
     if (keyword === '') throw new Error(`not an instruction: ${line}`)
@@ -49,7 +53,7 @@ export function readDockerfile(file: string, given: Readonly<Record<string, stri
 }
 
 /** Parses the arguments of `LABEL` and `ENV`. */
-export function pairsOf(text: string): Record<string, string> {
+export function parseKeyValuePairs(text: string): Record<string, string> {
   return Object.fromEntries(
     [...text.matchAll(/([\w.]+)=(?:"([^"]*)"|(\S+))/g)].map(([, key, quoted, bare]) => [key, quoted ?? bare]),
   )

@@ -4,8 +4,8 @@ import { copyFile, cp, mkdir, readFile, realpath, rm, symlink, writeFile } from 
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { type Instruction, pairsOf, type Stage } from './dockerfile.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { type DockerfileInstruction, type DockerfileStage, parseKeyValuePairs } from './dockerfile.ts'
 
 const run = promisify(execFile)
 const SUITE = 'trixie'
@@ -27,7 +27,7 @@ export interface BuiltImage {
  * Node.js instead of the base image, and each `RUN` is executed in a chroot. Needs root, debootstrap and the Debian and
  * npm registries.
  */
-export async function buildImage(stages: readonly Stage[], directory: string): Promise<BuiltImage> {
+export async function buildImage(stages: readonly DockerfileStage[], directory: string): Promise<BuiltImage> {
   const base = await makeBase()
   const built = new Map<string | undefined, StageDirectory>()
   for (const stage of stages) {
@@ -53,14 +53,17 @@ class StageDirectory {
     this.root = root
   }
 
-  async apply(instruction: Instruction, stages: ReadonlyMap<string | undefined, StageDirectory>): Promise<void> {
+  async apply(
+    instruction: DockerfileInstruction,
+    stages: ReadonlyMap<string | undefined, StageDirectory>,
+  ): Promise<void> {
     const { keyword, text, flags } = instruction
     this.#last.set(keyword, text)
     if (keyword === 'RUN') await this.#run(text)
-    else if (keyword === 'ENV') Object.assign(this.#env, pairsOf(text))
+    else if (keyword === 'ENV') Object.assign(this.#env, parseKeyValuePairs(text))
     else if (keyword === 'WORKDIR') await mkdir(join(this.root, text), { recursive: true })
     else if (keyword === 'COPY') {
-      const from = flags.from === undefined ? PROJECT : stages.get(flags.from)?.root
+      const from = flags.from === undefined ? PROJECT_ROOT : stages.get(flags.from)?.root
       if (from === undefined) throw new Error(`no stage ${flags.from}`)
       await this.#copy(from, text.split(' '))
     }

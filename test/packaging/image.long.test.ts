@@ -6,13 +6,13 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { PROJECT } from '../../packaging/bundle.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { readDockerfile } from './dockerfile.ts'
 import { type BuiltImage, buildImage } from './image-build.ts'
-import { canIsolate, STRANGER } from './stranger.ts'
+import { ARBITRARY_UID, canUseMountNamespaces } from './stranger.ts'
 
 /*
  * The Dockerfile, built for real and started as an engine would start it. Takes minutes, root and the registries of
@@ -21,7 +21,7 @@ import { canIsolate, STRANGER } from './stranger.ts'
 
 const run = promisify(execFile)
 const MINUTE = 60_000
-const canBuild = canIsolate && hasPrograms('debootstrap')
+const canBuild = canUseMountNamespaces && hasPrograms('debootstrap')
 
 describe.runIf(canBuild)('the container image', () => {
   let directory: string
@@ -30,7 +30,7 @@ describe.runIf(canBuild)('the container image', () => {
   beforeAll(async () => {
     directory = await mkdtemp(join(tmpdir(), 'test-image-'))
     await chmod(directory, 0o755)
-    image = await buildImage(readDockerfile(join(PROJECT, 'Dockerfile')), directory)
+    image = await buildImage(readDockerfile(join(PROJECT_ROOT, 'Dockerfile')), directory)
   }, 15 * MINUTE)
   afterAll(() => rm(directory, { recursive: true, force: true }), MINUTE)
 
@@ -107,7 +107,10 @@ describe.runIf(canBuild)('the container image', () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const volume = await makeVolume('foreign')
     const command = image.command.filter((word) => word !== 'serve')
-    const program = ['unshare', '--mount', ...inside(`${STRANGER}:0`, volume, volume, command)] as [string, ...string[]]
+    const program = ['unshare', '--mount', ...inside(`${ARBITRARY_UID}:0`, volume, volume, command)] as [
+      string,
+      ...string[],
+    ]
     await using mirror = await spawnMirror({ origin, directory: volume, program })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status, mirror.logText).toBe(200)
     const hashes = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives.linux_amd64.hashes

@@ -18,19 +18,19 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
-import { writeApplication } from '../../packaging/application.ts'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { FLAGS, VARIABLES } from '../../src/base/runtime/packed-node.ts'
-import { PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
+import { writeApplicationDirectory } from '../../packaging/application.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/packed-node.ts'
+import { MIRROR_PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
-import { pairsOf, readDockerfile, type Stage } from './dockerfile.ts'
-import { asStranger, canIsolate, readOnly, STRANGER } from './stranger.ts'
+import { type DockerfileStage, parseKeyValuePairs, readDockerfile } from './dockerfile.ts'
+import { ARBITRARY_UID, asUnprivilegedUser, canUseMountNamespaces, withReadOnlyMount } from './stranger.ts'
 
-const DOCKERFILE = join(PROJECT, 'Dockerfile')
+const DOCKERFILE = join(PROJECT_ROOT, 'Dockerfile')
 
 describe('the Dockerfile', () => {
   const stages = readDockerfile(DOCKERFILE)
-  const image = stages.at(-1) as Stage
+  const image = stages.at(-1) as DockerfileStage
 
   function only(keyword: string): string {
     const found = image.instructions.filter((each) => each.keyword === keyword)
@@ -74,18 +74,18 @@ describe('the Dockerfile', () => {
     await writeFile(join(bin.path, 'terramirror.js'), script)
     const env = { PATH: bin.path, 'a-b': 'kept' }
     const output = execFileSync('terramirror', ['explain', 'a  b'], { env, encoding: 'utf8' })
-    expect(output).toBe(`${FLAGS.join(' ')} explain a  b kept\n`)
+    expect(output).toBe(`${SERVER_NODE_FLAGS.join(' ')} explain a  b kept\n`)
   })
 
   test('has the memory settings of npm start', () => {
-    expect(JSON.parse(only('ENTRYPOINT'))).toEqual(expect.arrayContaining(FLAGS))
-    for (const pair of Object.entries(VARIABLES)) expect(only('ENV').split(' ')).toContain(pair.join('='))
+    expect(JSON.parse(only('ENTRYPOINT'))).toEqual(expect.arrayContaining(SERVER_NODE_FLAGS))
+    for (const pair of Object.entries(SERVER_NODE_ENVIRONMENT)) expect(only('ENV').split(' ')).toContain(pair.join('='))
   })
 
   test('sets OCI labels, including the version and revision of the build', () => {
     const built = readDockerfile(DOCKERFILE, { VERSION: '1.2.3', REVISION: 'abc' }).at(-1)
-    const labels = pairsOf(built?.instructions.find(({ keyword }) => keyword === 'LABEL')?.text ?? '')
-    const manifest = JSON.parse(readFileSync(join(PROJECT, 'package.json'), 'utf8'))
+    const labels = parseKeyValuePairs(built?.instructions.find(({ keyword }) => keyword === 'LABEL')?.text ?? '')
+    const manifest = JSON.parse(readFileSync(join(PROJECT_ROOT, 'package.json'), 'utf8'))
     expect(labels).toEqual({
       'org.opencontainers.image.title': 'Terramirror',
       'org.opencontainers.image.description': manifest.description.replace(/\.$/, ''),
@@ -96,7 +96,7 @@ describe('the Dockerfile', () => {
   })
 
   test('has a .dockerignore that allows only the paths that the Dockerfile copies', async () => {
-    const ignored = (await readFile(join(PROJECT, '.dockerignore'), 'utf8'))
+    const ignored = (await readFile(join(PROJECT_ROOT, '.dockerignore'), 'utf8'))
       .split('\n')
       .filter((line) => /^[^#]/.test(line))
     const [first, ...kept] = ignored
@@ -110,21 +110,21 @@ describe('the Dockerfile', () => {
   })
 
   test('includes a configuration that listens on all interfaces and stores data in the volume', async () => {
-    const config = parse(await readFile(join(PROJECT, 'packaging/files/image-config.yaml'), 'utf8'))
+    const config = parse(await readFile(join(PROJECT_ROOT, 'packaging/files/image-config.yaml'), 'utf8'))
     expect(config).toEqual({ listen: { host: '::' }, dataDir: '/data' })
   })
 })
 
-describe.runIf(canIsolate)('the application in a container-like environment', () => {
+describe.runIf(canUseMountNamespaces)('the application in a container-like environment', () => {
   let directory: string
   let main: string
 
   beforeAll(async () => {
     directory = await mkdtemp(join(tmpdir(), 'test-image-'))
     await chmod(directory, 0o755)
-    await writeApplication(join(directory, 'app'))
+    await writeApplicationDirectory(join(directory, 'app'))
     main = join(directory, 'app/dist/terramirror.js')
-    await copyFile(join(PROJECT, 'packaging/files/image-config.yaml'), join(directory, 'config.yaml'))
+    await copyFile(join(PROJECT_ROOT, 'packaging/files/image-config.yaml'), join(directory, 'config.yaml'))
   })
 
   afterAll(() => rm(directory, { recursive: true, force: true }))
@@ -146,28 +146,28 @@ describe.runIf(canIsolate)('the application in a container-like environment', ()
     await using mirror = await spawnMirror({
       origin,
       directory: volume,
-      program: [...isolated, ...asStranger([process.execPath, main])],
+      program: [...isolated, ...asUnprivilegedUser([process.execPath, main])],
     })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status, mirror.logText).toBe(200)
-    expect((await stat(join(volume, 'data'))).uid).toBe(STRANGER)
+    expect((await stat(join(volume, 'data'))).uid).toBe(ARBITRARY_UID)
     const { port } = new URL(mirror.url)
     const check = [main, 'healthcheck', '--config', join(volume, 'config.yaml'), '--set', `listen.port=${port}`]
-    const [command, ...args] = asStranger([process.execPath, ...check])
-    const checked = spawn(command, args, { env: PROCESS_ENV })
+    const [command, ...args] = asUnprivilegedUser([process.execPath, ...check])
+    const checked = spawn(command, args, { env: MIRROR_PROCESS_ENV })
     expect(await once(checked, 'exit')).toEqual([0, null])
   })
 
   test('exits with a one-line error if the volume is not writable', async () => {
     const volume = await makeVolume('closed', 0o755)
-    const [command, ...args] = readOnly(join(directory, 'app'), asStranger([process.execPath, main]))
+    const [command, ...args] = withReadOnlyMount(join(directory, 'app'), asUnprivilegedUser([process.execPath, main]))
     const child = spawn(command, [...args, 'serve', '--set', `dataDir=${volume}/data`], {
       cwd: directory,
-      env: PROCESS_ENV,
+      env: MIRROR_PROCESS_ENV,
     })
     const [[code], stderr] = await Promise.all([once(child, 'exit'), text(child.stderr)])
     expect(code).toBe(1)
     expect(stderr).toMatch(
-      new RegExp(`^terramirror: Cannot write data directory ${volume}/data as uid ${STRANGER}.*\n$`),
+      new RegExp(`^terramirror: Cannot write data directory ${volume}/data as uid ${ARBITRARY_UID}.*\n$`),
     )
   })
 
@@ -177,7 +177,9 @@ describe.runIf(canIsolate)('the application in a container-like environment', ()
       const volume = await makeVolume(`volume-${mark.length}`)
       const config = ['--set', `dataDir=${volume}`, '--set', 'listen.port=0', '--set', 'log.level=debug']
       const namespace = ['--pid', '--fork', '--kill-child', '--mount-proc']
-      const child = spawn('unshare', [...namespace, process.execPath, main, 'serve', ...config], { env: PROCESS_ENV })
+      const child = spawn('unshare', [...namespace, process.execPath, main, 'serve', ...config], {
+        env: MIRROR_PROCESS_ENV,
+      })
       let output = ''
       const seen = Promise.withResolvers<void>()
       for (const stream of [child.stdout, child.stderr]) {

@@ -5,15 +5,15 @@ import { chmod, mkdir, mkdtemp, realpath, rm, symlink, writeFile } from 'node:fs
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, inject, test } from 'vitest'
-import { PROJECT } from '../../packaging/bundle.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
 import { findPrograms } from '../clients.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST } from '../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires } from '../prerequisites.ts'
-import { BASE_ENV, quote } from '../programs.ts'
-import { COPY_DEPENDENCIES } from './copy-dependencies.ts'
+import { BASE_ENV, shellQuote } from '../programs.ts'
+import { COPY_NODE_MODULES_COMMAND } from './copy-dependencies.ts'
 
 /** Tests packing and installing the project with npm. npm contacts the package registry, as `npm ci` does. */
 
@@ -32,9 +32,9 @@ beforeAll(async () => {
   clone = join(directory, 'clone')
   const script = `
     mkdir "$1" && cd "$2" && git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$1" &&
-    ${COPY_DEPENDENCIES} && cd "$1" && git init -q && git add . &&
+    ${COPY_NODE_MODULES_COMMAND} && cd "$1" && git init -q && git add . &&
     git -c user.name=test -c user.email=test@example.test commit -qm test && git rev-parse --short=12 HEAD`
-  commit = (await run('sh', ['-c', script, 'sh', clone, PROJECT], { maxBuffer: 1e8 })).stdout.trim()
+  commit = (await run('sh', ['-c', script, 'sh', clone, PROJECT_ROOT], { maxBuffer: 1e8 })).stdout.trim()
 })
 afterAll(() => rm(directory, { recursive: true, force: true }))
 
@@ -104,7 +104,7 @@ describe.runIf(hasPrograms('script')).each(SOURCES)('npm install from $source', 
         await using terraform = await createMirrorWorkspace(mirror)
         const { code, output } = await terraform.run(['init'])
         expect(code, output).toBe(0)
-        expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+        expect(await terraform.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
       }
       expect((await mirror.request('/install/terramirror.tgz')).status).toBe(200)
       const ended = once(mirror.child, 'exit')
@@ -133,9 +133,9 @@ describe.runIf(hasOldNode)('installing with Node.js 20', () => {
     const node = join(cwd, 'node')
     await mkdir(node)
     await writeFile(join(node, 'package.json'), JSON.stringify({ name: 'node', version: '24.0.0', bin: 'run' }))
-    await writeFile(join(node, 'run'), `#!/bin/sh\nexec ${quote(process.execPath)} "$@"\n`)
+    await writeFile(join(node, 'run'), `#!/bin/sh\nexec ${shellQuote(process.execPath)} "$@"\n`)
     await mkdir(join(cwd, 'node_modules'))
-    const scripts = { prepare: `node ${quote(join(PROJECT, 'packaging/prepare.js'))}`, build }
+    const scripts = { prepare: `node ${shellQuote(join(PROJECT_ROOT, 'packaging/prepare.js'))}`, build }
     const dependencies = os === 'linux' ? { node: 'file:node' } : {}
     await writeFile(join(cwd, 'package.json'), JSON.stringify({ scripts, dependencies }))
     const env = { ...BASE_ENV, PATH: (await environmentWith(INSTALLING_NODE)).PATH }

@@ -6,14 +6,14 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { findLocked } from '../../packaging/lock-file.ts'
-import { nodePackage } from '../../packaging/node-runtime.ts'
+import { getLockedNpmPackage } from '../../packaging/lock-file.ts'
+import { getNodePackagePath } from '../../packaging/node-runtime.ts'
 import { verifyPackagedNode } from '../../packaging/official-node.ts'
-import { createOriginKey } from '../fixtures/origin/origin-key.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
+import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import { createTempDirectory } from '../server/store/temp-folder.ts'
 
-const [releaser, untrustedKey] = await Promise.all([createOriginKey(), createOriginKey()])
-const { version } = findLocked(nodePackage('arm64'))
+const [releaser, untrustedKey] = await Promise.all([createOriginSigningKey(), createOriginSigningKey()])
+const { version } = getLockedNpmPackage(getNodePackagePath('arm64'))
 const NAME = `node-v${version}-linux-arm64`
 const FINGERPRINT = releaser.fingerprint.toUpperCase()
 const ARCHIVE = `/v${version}/${NAME}.tar.gz`
@@ -22,7 +22,7 @@ const SIGNATURE = `${SUMS}.sig`
 const KEY = `/${FINGERPRINT}.asc`
 
 async function pack(path: string, content: string): Promise<Buffer> {
-  await using directory = await makeTempFolder()
+  await using directory = await createTempDirectory()
   await mkdir(dirname(join(directory.path, path)), { recursive: true })
   await writeFile(join(directory.path, path), content)
   return execFileSync('tar', ['-cz', path], { cwd: directory.path })
@@ -41,7 +41,7 @@ async function verify(binary: string, files: Record<string, Buffer | string | un
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
-  await using directory = await makeTempFolder()
+  await using directory = await createTempDirectory()
   const file = join(directory.path, 'package.tar.gz')
   await writeFile(file, await pack('terramirror/node/bin/node', binary))
   await verifyPackagedNode(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [FINGERPRINT] })

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { COPY_DEPENDENCIES } from './copy-dependencies.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { COPY_NODE_MODULES_COMMAND } from './copy-dependencies.ts'
 
 /*
  * `npm run package` as a release does it, in two copies of the project. Takes minutes, and npm fetches the Node.js of
@@ -28,9 +28,9 @@ async function build(name: string, umask: string): Promise<string> {
   const copy = join(directory, name)
   const script = `
     umask ${umask} && mkdir -p "$1" && cd "$2" && git ls-files -z | xargs -0 cp --parents -t "$1" &&
-    ${COPY_DEPENDENCIES} && cd "$1" && npm run --silent package`
+    ${COPY_NODE_MODULES_COMMAND} && cd "$1" && npm run --silent package`
   const env = { ...process.env, SOURCE_DATE_EPOCH: '1700000000', npm_config_loglevel: 'error' }
-  await run('sh', ['-c', script, 'sh', copy, PROJECT], { env, maxBuffer: 1e8 })
+  await run('sh', ['-c', script, 'sh', copy, PROJECT_ROOT], { env, maxBuffer: 1e8 })
   return join(copy, 'build')
 }
 

@@ -6,14 +6,14 @@ import { basename, join, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { gunzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { findBuildTime, writeArchive } from '../../packaging/archive.ts'
-import { PROJECT } from '../../packaging/bundle.ts'
-import type { Architecture } from '../../packaging/node-runtime.ts'
-import { writePackage } from '../../packaging/package.ts'
+import { findBuildTime, writeReproducibleTarball } from '../../packaging/archive.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import type { CpuArchitecture } from '../../packaging/node-runtime.ts'
+import { writeOfflinePackage } from '../../packaging/package.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { readOnly } from './stranger.ts'
+import { withReadOnlyMount } from './stranger.ts'
 
 const run = promisify(execFile)
 const TIME = 1_700_000_000
@@ -35,7 +35,7 @@ describe('the package tarball', () => {
       await utimes(file, Math.random() * 1e9, Math.random() * 1e9)
     }
     const file = join(directory, `${parent}.tar.gz`)
-    await writeArchive(file, { parent: join(directory, parent), name: 'top', time: TIME })
+    await writeReproducibleTarball(file, { parent: join(directory, parent), name: 'top', time: TIME })
     return readFile(file)
   }
 
@@ -59,15 +59,15 @@ describe('the package tarball', () => {
 
   test("a tar failure is reported with tar's error output", async () => {
     const file = join(directory, 'none.tar.gz')
-    await expect(writeArchive(file, { parent: directory, name: 'nothing-here', time: TIME })).rejects.toThrow(
-      /nothing-here/,
-    )
+    await expect(
+      writeReproducibleTarball(file, { parent: directory, name: 'nothing-here', time: TIME }),
+    ).rejects.toThrow(/nothing-here/)
   })
 
   test('the build time comes from SOURCE_DATE_EPOCH, or else from the last commit', async () => {
     expect(await findBuildTime({ SOURCE_DATE_EPOCH: '12345' })).toBe(12345)
     await expect(findBuildTime({ SOURCE_DATE_EPOCH: 'today' })).rejects.toThrow('SOURCE_DATE_EPOCH')
-    const { stdout } = await run('git', ['log', '-1', '--format=%ct'], { cwd: PROJECT })
+    const { stdout } = await run('git', ['log', '-1', '--format=%ct'], { cwd: PROJECT_ROOT })
     expect(await findBuildTime({})).toBe(Number(stdout))
   })
 })
@@ -76,8 +76,8 @@ describe(`the package for linux-${process.arch}`, () => {
   let root: string
 
   beforeAll(async () => {
-    const architecture = process.arch as Architecture
-    const file = await writePackage({ architecture, directory: join(directory, 'out'), time: TIME, level: 1 })
+    const architecture = process.arch as CpuArchitecture
+    const file = await writeOfflinePackage({ architecture, directory: join(directory, 'out'), time: TIME, level: 1 })
     expect(basename(file)).toMatch(/^terramirror-\d+\.\d+\.\d+-linux-(x64|arm64)\.tar\.gz$/)
     await run('tar', ['-xzf', file, '-C', directory])
     root = join(directory, basename(file, '.tar.gz'))
@@ -112,7 +112,7 @@ describe(`the package for linux-${process.arch}`, () => {
   })
 
   test('contains no paths of the build machine', async () => {
-    const paths = [PROJECT.replace(/\/$/, ''), directory, 'terramirror-package-']
+    const paths = [PROJECT_ROOT.replace(/\/$/, ''), directory, 'terramirror-package-']
     const found = spawnSync('grep', ['-rIlF', ...paths.flatMap((path) => ['-e', path]), root], { encoding: 'utf8' })
     expect({ found: found.stdout, status: found.status }).toEqual({ found: '', status: 1 })
   })
@@ -124,7 +124,7 @@ describe(`the package for linux-${process.arch}`, () => {
     await symlink(join(root, 'terramirror'), join(directory, 'links/absolute'))
     await symlink('absolute', join(directory, 'links/relative'))
     const link = join(directory, 'links/relative')
-    await using mirror = await spawnMirror({ origin, program: readOnly(root, ['env', '-i', link]) })
+    await using mirror = await spawnMirror({ origin, program: withReadOnlyMount(root, ['env', '-i', link]) })
     expect((await mirror.request('/healthz')).json()).toEqual({ status: 'ok' })
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(archive.status, mirror.logText).toBe(200)

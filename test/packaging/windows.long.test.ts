@@ -1,32 +1,32 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { LOCK_FILE, requireProviders } from '../client/laptop.ts'
+import { formatRequiredProviders, LOCK_FILE } from '../client/laptop.ts'
 import { startMirror } from '../fixtures/mirror-fixture.ts'
-import { HOST } from '../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
-import type { Release } from '../fixtures/origin/release.ts'
-import { type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
+import type { TestProviderRelease } from '../fixtures/origin/release.ts'
+import { startReleaseSite, type TestReleaseSite } from '../fixtures/release-site.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { canIsolate } from './stranger.ts'
-import { Wine } from './wine.ts'
+import { canUseMountNamespaces } from './stranger.ts'
+import { WineEnvironment } from './wine.ts'
 
 /* The commands of a user's machine, in Node.js for Windows under Wine: run by `npm run test:windows`. */
 
 const PLATFORM = 'windows_amd64'
 /** Fetches a provider as a client does, and prints its SHA-256. */
 const DOWNLOAD = `const config = require('fs').readFileSync(process.env.TERRAFORM_CONFIG, 'utf8')
-  const url = /http:[^"]+v1\\/providers\\/${HOST}\\//.exec(config) + 'acme/widget/1.0.0/download/windows/amd64'
+  const url = /http:[^"]+v1\\/providers\\/${REGISTRY_HOST}\\//.exec(config) + 'acme/widget/1.0.0/download/windows/amd64'
   fetch(url).then((each) => each.json()).then((each) => fetch(new URL(each.download_url, url))).then((each) => each.bytes())
     .then((bytes) => console.log(require('crypto').hash('sha256', bytes)))`
 
-describe.runIf(canIsolate && hasPrograms('debootstrap'))('the client commands on Windows', () => {
+describe.runIf(canUseMountNamespaces && hasPrograms('debootstrap'))('the client commands on Windows', () => {
   const opened = new AsyncDisposableStack()
   const builtIn = { TERRAMIRROR_CONFIG_DIR: 'C:\\settings', TERRAMIRROR_CACHE_DIR: 'C:\\my cache' }
   let team: Record<string, string>
-  let wine: Wine
-  let widget: Release
-  let site: ReleaseSite
+  let wine: WineEnvironment
+  let widget: TestProviderRelease
+  let site: TestReleaseSite
 
   async function write(files: Record<string, string>): Promise<void> {
     for (const [name, text] of Object.entries(files)) {
@@ -36,7 +36,7 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('the client commands on
   }
 
   beforeAll(async () => {
-    wine = opened.use(await Wine.start())
+    wine = opened.use(await WineEnvironment.start())
     const origin = opened.use(await startOrigin())
     widget = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     site = opened.use(await startReleaseSite())
@@ -45,7 +45,9 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('the client commands on
     await write({
       'ca.pem': mirror.caPem,
       'settings/ca.pem': origin.caPem,
-      'settings/config.yaml': JSON.stringify({ origins: { [HOST]: { address: origin.address, caFile: 'ca.pem' } } }),
+      'settings/config.yaml': JSON.stringify({
+        origins: { [REGISTRY_HOST]: { address: origin.address, caFile: 'ca.pem' } },
+      }),
       'work/download.js': DOWNLOAD,
     })
   }, 30 * 60_000)
@@ -106,8 +108,8 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('the client commands on
 
   test('lock adds missing hashes to a lock file, and exec unpacks the locked provider', async () => {
     await write({
-      'root/main.tf': requireProviders({ widget: '1.0.0' }),
-      [`root/${LOCK_FILE}`]: `provider "${HOST}/acme/widget" {\r\n  version = "1.0.0"\r\n}\r\n`,
+      'root/main.tf': formatRequiredProviders({ widget: '1.0.0' }),
+      [`root/${LOCK_FILE}`]: `provider "${REGISTRY_HOST}/acme/widget" {\r\n  version = "1.0.0"\r\n}\r\n`,
       'root/init': `console.log(require('fs').globSync('**/terraform-provider-*', { cwd: process.env.TERRAMIRROR_CACHE_DIR }))`,
       'root/version': `console.log('{"terraform_version": "1.11.4", "platform": "${PLATFORM}"}')`,
     })

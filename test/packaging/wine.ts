@@ -5,17 +5,17 @@ import { cp, link, mkdir, mkdtemp, open, readFile, rename, rm, writeFile } from 
 import { basename, dirname, join, resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import { promisify } from 'node:util'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { MAIN } from '../programs.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { PROGRAM_ENTRY_POINT } from '../programs.ts'
 
 const run = promisify(execFile)
 /** Debian 12 has Wine 8, in which Node.js 24 does not start. */
 const SUITE = 'trixie'
-const CACHE = resolve(process.env.TERRAMIRROR_WINE_DIR || join(PROJECT, 'build', 'wine'))
+const CACHE = resolve(process.env.TERRAMIRROR_WINE_DIR || join(PROJECT_ROOT, 'build', 'wine'))
 const ROOT = join(CACHE, 'root')
 const NODE = join(CACHE, `node-${process.versions.node}.exe`)
 
-export interface WindowsRun {
+export interface WindowsCommandResult {
   readonly code: number | null
   readonly output: string
 }
@@ -24,7 +24,7 @@ export interface WindowsRun {
  * A fresh Windows machine: Wine in a Debian chroot, with Node.js for Windows and the built program. It has its own
  * mount and PID namespaces, so no mount or process outlives it. Needs root and debootstrap.
  */
-export class Wine implements AsyncDisposable {
+export class WineEnvironment implements AsyncDisposable {
   readonly #prefix: string
   readonly #keeper: ChildProcess
 
@@ -33,20 +33,22 @@ export class Wine implements AsyncDisposable {
     this.#keeper = keeper
   }
 
-  static async start(): Promise<Wine> {
+  static async start(): Promise<WineEnvironment> {
     await download()
     await writeFile(join(ROOT, 'etc/hosts'), '127.0.0.1 localhost\n')
     const script = 'mount --bind /dev "$1/dev" && mount -t proc proc "$1/proc" && echo ready && cat; exit'
     const keeper = spawn('unshare', ['--mount', '--pid', '--kill-child', 'sh', '-c', script, 'sh', ROOT])
     await once(keeper.stdout as Readable, 'readable')
-    const wine = new Wine(await mkdtemp(join(ROOT, 'tmp', 'prefix-')), keeper)
+    const wine = new WineEnvironment(await mkdtemp(join(ROOT, 'tmp', 'prefix-')), keeper)
     await wine.#enter(['wineserver', '--persistent'])
     const { code, output } = await wine.#enter(['wineboot', '--init'])
     if (code !== 0) throw new Error(`Wine does not start: ${output}`)
-    await cp(dirname(dirname(MAIN)), wine.path('terramirror'), { recursive: true })
-    const { dependencies } = JSON.parse(await readFile(join(PROJECT, 'package.json'), 'utf8'))
+    await cp(dirname(dirname(PROGRAM_ENTRY_POINT)), wine.path('terramirror'), { recursive: true })
+    const { dependencies } = JSON.parse(await readFile(join(PROJECT_ROOT, 'package.json'), 'utf8'))
     for (const name of Object.keys(dependencies))
-      await cp(join(PROJECT, 'node_modules', name), wine.path('terramirror/node_modules', name), { recursive: true })
+      await cp(join(PROJECT_ROOT, 'node_modules', name), wine.path('terramirror/node_modules', name), {
+        recursive: true,
+      })
     await mkdir(wine.path('bin'))
     // No package has Terraform for Windows. `terraform init` runs the script `init` of the current directory instead.
     for (const name of ['node.exe', 'terraform.exe']) await link(NODE, wine.path('bin', name))
@@ -59,7 +61,11 @@ export class Wine implements AsyncDisposable {
   }
 
   /** `directory` is on drive C:. */
-  terramirror(args: readonly string[], directory: string, env: Record<string, string> = {}): Promise<WindowsRun> {
+  terramirror(
+    args: readonly string[],
+    directory: string,
+    env: Record<string, string> = {},
+  ): Promise<WindowsCommandResult> {
     const command = ['wine', 'C:\\bin\\node.exe', 'C:\\terramirror\\dist\\terramirror.js', ...args]
     return this.#enter(command, join('drive_c', directory), env)
   }
@@ -70,7 +76,11 @@ export class Wine implements AsyncDisposable {
     await rm(this.#prefix, { recursive: true, force: true })
   }
 
-  async #enter(command: readonly string[], directory = '', more: Record<string, string> = {}): Promise<WindowsRun> {
+  async #enter(
+    command: readonly string[],
+    directory = '',
+    more: Record<string, string> = {},
+  ): Promise<WindowsCommandResult> {
     const prefix = `/tmp/${basename(this.#prefix)}`
     const env = {
       PATH: '/usr/sbin:/usr/bin:/sbin:/bin',

@@ -1,21 +1,21 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import { PROJECT } from '../../packaging/bundle.ts'
-import { attempt } from '../../src/base/errors.ts'
-import { wrongUse } from '../../src/command-line/command-error.ts'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { tryOrUndefined } from '../../src/base/errors.ts'
+import { usageError } from '../../src/command-line/command-error.ts'
 
 /** The full ID of a tag or commit. @throws CommandError with the remedy, if this clone lacks it */
 export function resolveCommit(release: string): string {
-  const git = (...args: string[]) => attempt(() => run('git', ['rev-parse', ...args]))
+  const git = (...args: string[]) => tryOrUndefined(() => run('git', ['rev-parse', ...args]))
   const commit = git('--verify', '--quiet', `${release}^{commit}`)
   if (commit !== undefined) return commit
   const isShallow = git('--is-shallow-repository')
   if (isShallow === undefined)
-    throw wrongUse(
+    throw usageError(
       `${release} is built from git history, which cannot be read here. Install git, and use your own clone.`,
     )
-  throw wrongUse(
+  throw usageError(
     isShallow === 'true'
       ? `This shallow clone lacks ${release}. Run "git fetch --unshallow", or give actions/checkout "fetch-depth: 0".`
       : `This clone has no tag or commit ${release}. Check the name, or run "git fetch --tags".`,
@@ -23,8 +23,10 @@ export function resolveCommit(release: string): string {
 }
 
 /** True if `release` is `other`, or came after it. */
-export function includes(release: string, other: string): boolean {
-  return spawnSync('git', ['merge-base', '--is-ancestor', resolveCommit(other), release], { cwd: PROJECT }).status === 0
+export function releaseContainsCommit(release: string, other: string): boolean {
+  return (
+    spawnSync('git', ['merge-base', '--is-ancestor', resolveCommit(other), release], { cwd: PROJECT_ROOT }).status === 0
+  )
 }
 
 /** Builds a tag or commit in the new directory `source`, with its own dependencies. Returns the program's file. */
@@ -32,15 +34,15 @@ export function buildRelease(release: string, source: string): string {
   mkdirSync(source)
   run('git', ['archive', '--output', `${source}.tar`, resolveCommit(release)])
   run('tar', ['-xf', `${source}.tar`], source)
-  const installed = readLockedPackages(PROJECT)
+  const installed = readLockedPackages(PROJECT_ROOT)
   if (readLockedPackages(source).every((each) => installed.includes(each)))
-    symlinkSync(join(PROJECT, 'node_modules'), join(source, 'node_modules'))
+    symlinkSync(join(PROJECT_ROOT, 'node_modules'), join(source, 'node_modules'))
   else run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], source)
-  return build(source)
+  return runNpmBuild(source)
 }
 
 /** Returns the program's file. */
-export function build(source = PROJECT): string {
+export function runNpmBuild(source = PROJECT_ROOT): string {
   run('npm', ['run', 'build'], source)
   return join(source, 'dist/terramirror.js')
 }
@@ -50,6 +52,6 @@ function readLockedPackages(source: string): string[] {
   return Object.keys(packages).map((path) => `${path} ${packages[path].version}`)
 }
 
-function run(command: string, args: readonly string[], cwd = PROJECT): string {
+function run(command: string, args: readonly string[], cwd = PROJECT_ROOT): string {
   return execFileSync(command, args, { cwd, encoding: 'utf8', stdio: 'pipe' }).trim()
 }

@@ -2,14 +2,14 @@
 export const PREVIOUS_RELEASE = '2db78cd'
 
 /** A wrong result of a release that a later one has corrected. An upgrade note alone does not justify an entry. */
-export interface Correction {
+export interface KnownBugFix {
   readonly release: string
   /** Matches `SCRIPT: DIFFERENCE`. */
   readonly difference: RegExp
   readonly reason: string
 }
 
-export const CORRECTIONS: readonly Correction[] = [
+export const KNOWN_BUG_FIXES: readonly KnownBugFix[] = [
   {
     release: 'f97ebda',
     difference: /: file \.terraform\/providers\/.*: 100(?:444|555) (\w+) → 100(?:644|755) \1$/,

@@ -1,18 +1,18 @@
-import { attempt } from '../../src/base/errors.ts'
-import type { Run } from '../client/laptop.ts'
+import { tryOrUndefined } from '../../src/base/errors.ts'
+import type { LaptopRunResult } from '../client/laptop.ts'
 
 /** What a script did with one build. */
-export interface Outcome {
-  readonly steps: readonly (Run & { readonly command: string })[]
+export interface ScriptRunResult {
+  readonly steps: readonly (LaptopRunResult & { readonly command: string })[]
   readonly files: Readonly<Record<string, string>>
   /** What reached the origin. */
   readonly requests: Readonly<Record<string, string>>
 }
 
 /** One line for each change that a script could notice. New JSON keys and new lines of output are ignored. */
-export function listDifferences(before: Outcome, after: Outcome): string[] {
+export function listBehaviorChanges(before: ScriptRunResult, after: ScriptRunResult): string[] {
   const stepDifferences = before.steps.flatMap((step, index) =>
-    compareRuns(step, after.steps[index] as Run).map((text) => `${step.command}: ${text}`),
+    compareRuns(step, after.steps[index] as LaptopRunResult).map((text) => `${step.command}: ${text}`),
   )
   return [
     ...stepDifferences,
@@ -21,13 +21,13 @@ export function listDifferences(before: Outcome, after: Outcome): string[] {
   ]
 }
 
-function compareRuns(before: Outcome['steps'][number], after: Run): string[] {
+function compareRuns(before: ScriptRunResult['steps'][number], after: LaptopRunResult): string[] {
   if (before.code !== after.code) return [`exit code ${before.code} → ${after.code}`]
   if (before.command.endsWith('# prints')) {
     const lines = new Set(after.stdout.split('\n'))
     return before.stdout.split('\n').flatMap((line) => (lines.has(line) ? [] : `no longer prints ${line}`))
   }
-  const [earlier, later] = [before, after].map(({ stdout }) => attempt((): unknown => JSON.parse(stdout)))
+  const [earlier, later] = [before, after].map(({ stdout }) => tryOrUndefined((): unknown => JSON.parse(stdout)))
   return earlier === undefined ? [] : compareShapes([earlier], [later], '')
 }
 
@@ -54,7 +54,7 @@ function typeOf(value: unknown): string {
   return value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value
 }
 
-function compareRecords(before: Outcome['files'], after: Outcome['files']): string[] {
+function compareRecords(before: ScriptRunResult['files'], after: ScriptRunResult['files']): string[] {
   const shorten = (text = 'none') => text.replace(/\b([\da-f]{8})[\da-f]{56}\b/g, '$1')
   return Object.keys({ ...before, ...after })
     .filter((name) => before[name] !== after[name])

@@ -3,20 +3,20 @@ import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { ConcurrencyLimit } from '../../src/base/concurrency/concurrency-limit.ts'
-import { CommandError, wrongUse } from '../../src/command-line/command-error.ts'
+import { CommandError, usageError } from '../../src/command-line/command-error.ts'
 import { findPrograms } from '../clients.ts'
 import { IS_CI } from '../prerequisites.ts'
 import { temporaryRoot } from '../temp-root.ts'
-import { build, buildRelease, includes, resolveCommit } from './build-release.ts'
-import { CORRECTIONS, type Correction, PREVIOUS_RELEASE } from './corrections.ts'
-import { listDifferences, type Outcome } from './differences.ts'
-import type { Script } from './script.ts'
-import { CLIENT_SCRIPTS } from './scripts/client.ts'
-import { OPERATOR_SCRIPTS } from './scripts/operator.ts'
-import { PUBLISHER_SCRIPTS } from './scripts/publisher.ts'
-import { type Builds, runWithBoth, TOOLS } from './stage.ts'
+import { buildRelease, releaseContainsCommit, resolveCommit, runNpmBuild } from './build-release.ts'
+import { KNOWN_BUG_FIXES, type KnownBugFix, PREVIOUS_RELEASE } from './corrections.ts'
+import { listBehaviorChanges, type ScriptRunResult } from './differences.ts'
+import type { UpgradeTestScript } from './script.ts'
+import { CLIENT_UPGRADE_SCRIPTS } from './scripts/client.ts'
+import { OPERATOR_UPGRADE_SCRIPTS } from './scripts/operator.ts'
+import { PUBLISHER_UPGRADE_SCRIPTS } from './scripts/publisher.ts'
+import { type BuildsToCompare, runScriptWithBothBuilds, SCRIPT_EXTERNAL_TOOLS } from './stage.ts'
 
-const SCRIPTS = [...OPERATOR_SCRIPTS, ...CLIENT_SCRIPTS, ...PUBLISHER_SCRIPTS]
+const SCRIPTS = [...OPERATOR_UPGRADE_SCRIPTS, ...CLIENT_UPGRADE_SCRIPTS, ...PUBLISHER_UPGRADE_SCRIPTS]
 /** The first release with `exec` and in-house origins, which the scripts require. */
 const OLDEST_RELEASE = 'f97ebda'
 
@@ -41,21 +41,22 @@ await new Command('npm run test:upgrade --')
 async function compareReleases(names: readonly string[], { from, to }: { from: string; to?: string }): Promise<void> {
   const unknown = names.find((start) => !SCRIPTS.some(({ name }) => name.startsWith(start)))
   if (unknown !== undefined)
-    throw wrongUse(`No script begins with ${unknown}. They are: ${SCRIPTS.map(({ name }) => name).join(', ')}.`)
+    throw usageError(`No script begins with ${unknown}. They are: ${SCRIPTS.map(({ name }) => name).join(', ')}.`)
   const scripts = SCRIPTS.filter(({ name }) => names.length === 0 || names.some((start) => name.startsWith(start)))
   const commit = resolveCommit(from)
-  if (!includes(commit, OLDEST_RELEASE)) throw wrongUse(`The scripts need ${OLDEST_RELEASE} or a later release.`)
+  if (!releaseContainsCommit(commit, OLDEST_RELEASE))
+    throw usageError(`The scripts need ${OLDEST_RELEASE} or a later release.`)
   console.log(`Comparing ${from} with ${to ?? 'the working tree'}…`)
   process.env.TMPDIR = temporaryRoot()
   await using scratch = await mkdtempDisposable(join(tmpdir(), 'upgrade-'))
   const builds = {
     previous: buildRelease(from, join(scratch.path, 'previous')),
-    next: to === undefined ? build() : buildRelease(to, join(scratch.path, 'next')),
+    next: to === undefined ? runNpmBuild() : buildRelease(to, join(scratch.path, 'next')),
     compileCache: join(scratch.path, 'compiled'),
   }
   const counts = { passed: 0, FAILED: 0, skipped: 0 }
   const limit = new ConcurrencyLimit(Math.min(6, availableParallelism() + 1))
-  const report = async (script: Script): Promise<void> => {
+  const report = async (script: UpgradeTestScript): Promise<void> => {
     const { result, lines } = await check(script, commit, builds).catch(
       (error: Error): CheckResult => ({ result: 'FAILED', lines: [String(error.stack)] }),
     )
@@ -70,22 +71,25 @@ async function compareReleases(names: readonly string[], { from, to }: { from: s
     )
 }
 
-async function check(script: Script, commit: string, builds: Builds): Promise<CheckResult> {
+async function check(script: UpgradeTestScript, commit: string, builds: BuildsToCompare): Promise<CheckResult> {
   const { name, steps, since, brokenIn } = script
-  if (since && !includes(commit, since)) return { result: 'skipped', lines: [`It uses features of ${since}.`] }
+  if (since && !releaseContainsCommit(commit, since))
+    return { result: 'skipped', lines: [`It uses features of ${since}.`] }
   const words = steps.replaceAll(/\b(?:api|fetch) /g, 'curl ').split(/[\s'"=]/)
-  const missing = TOOLS.filter((tool) => words.includes(tool) && findPrograms(tool).length === 0).join(' and ')
+  const missing = SCRIPT_EXTERNAL_TOOLS.filter((tool) => words.includes(tool) && findPrograms(tool).length === 0).join(
+    ' and ',
+  )
   if (missing)
     return {
       result: IS_CI ? 'FAILED' : 'skipped',
       lines: [`It needs ${missing}. See "Prerequisites" in CONTRIBUTING.md.`],
     }
 
-  const [before, after] = await runWithBoth(script, builds)
-  const corrections = CORRECTIONS.filter(({ release }) => resolveCommit(release) === commit)
-  const explain = (text: string): Correction | undefined =>
+  const [before, after] = await runScriptWithBothBuilds(script, builds)
+  const corrections = KNOWN_BUG_FIXES.filter(({ release }) => resolveCommit(release) === commit)
+  const explain = (text: string): KnownBugFix | undefined =>
     corrections.find(({ difference }) => difference.test(`${name}: ${text}`))
-  const differences = listDifferences(before, after)
+  const differences = listBehaviorChanges(before, after)
   const isKnownBroken = brokenIn !== undefined && resolveCommit(brokenIn) === commit
   const problems = [
     ...(isKnownBroken ? [] : listUnexpectedResults(before, 'earlier')),
@@ -104,7 +108,7 @@ async function check(script: Script, commit: string, builds: Builds): Promise<Ch
 }
 
 /** The steps that did not end as their script expects, with the end of their output. */
-function listUnexpectedResults({ steps }: Outcome, which: string): string[] {
+function listUnexpectedResults({ steps }: ScriptRunResult, which: string): string[] {
   return steps
     .filter(
       ({ command, code, stdout }) =>

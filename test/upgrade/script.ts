@@ -1,7 +1,7 @@
-import type { Files } from '../server/in-house/in-house-fixture.ts'
+import type { FileContentsByPath } from '../server/in-house/in-house-fixture.ts'
 
 /** What a user runs every day, as the guides of a release describe it. */
-export interface Script {
+export interface UpgradeTestScript {
   readonly name: string
   /**
    * One shell command on each line, with the functions of `script-runner.ts`. Each starts in the checkout, and must
@@ -9,7 +9,7 @@ export interface Script {
    * later build must still print every line. Files are compared in the checkout, but not in the home directory.
    */
   readonly steps: string
-  readonly files?: Files
+  readonly files?: FileContentsByPath
   /** Variables for all steps, as shell assignments. */
   readonly env?: string
   /** The settings of a team's mirror. Without them, there is only the built-in one. */
@@ -22,6 +22,6 @@ export interface Script {
   readonly brokenIn?: string
 }
 
-export function listSteps({ steps }: Script): string[] {
+export function listScriptSteps({ steps }: UpgradeTestScript): string[] {
   return steps.trim().split(/\s*\n\s*/)
 }

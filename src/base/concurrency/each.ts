@@ -1,4 +1,4 @@
-export interface EachOptions {
+export interface ConcurrentLoopOptions {
   readonly concurrency: number
   /** Starts no further item once it aborts. */
   readonly signal: AbortSignal
@@ -7,12 +7,12 @@ export interface EachOptions {
 }
 
 /**
- * Does `work` for each item, `atOnce` in parallel, and takes an item from `items` only when it can start.
+ * Does `work` for each item, `concurrency` in parallel, and takes an item from `items` only when it can start.
  * @throws the first error of `items`, `before` or `work`, after running work has ended; the reason of the signal
  */
-export async function each<T>(
+export async function forEachConcurrently<T>(
   items: Iterable<T> | AsyncIterable<T>,
-  { concurrency, signal, before = async () => undefined }: EachOptions,
+  { concurrency, signal, before = async () => undefined }: ConcurrentLoopOptions,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
   const source = iterate(items)

@@ -1,9 +1,9 @@
 import { LRUCache } from 'lru-cache'
 import { isMirrorError, type MirrorError } from '../errors.ts'
-import { isYoung } from '../runtime/age.ts'
+import { isFresh } from '../runtime/age.ts'
 import { settledWithin } from './deadline.ts'
-import { type Flight, type FlightOptions, SingleFlight } from './single-flight.ts'
-import { untilAborted } from './until-aborted.ts'
+import { type InFlightWork, SingleFlight, type SingleFlightOptions } from './single-flight.ts'
+import { awaitUnlessAborted } from './until-aborted.ts'
 
 export interface RevalidationTimes {
   /** How long a cached value is used without querying its origin. */
@@ -14,7 +14,7 @@ export interface RevalidationTimes {
   readonly backOffMs: number
 }
 
-export interface Refresh<T> {
+export interface RevalidationRequest<T> {
   /** Fetches and stores a new value. Any MirrorError counts as an outage. */
   readonly fetch: (abandoned: AbortSignal) => Promise<T>
   /** Fires when the caller no longer needs the value. See `SingleFlight.run`. */
@@ -24,7 +24,7 @@ export interface Refresh<T> {
   readonly timeoutError: () => MirrorError
 }
 
-export interface Revalidated<T> {
+export interface RevalidationResult<T> {
   readonly value: T
   readonly outcome: 'hit' | 'miss' | 'coalesced' | 'stale'
   readonly reason?: MirrorError
@@ -44,7 +44,7 @@ export class Revalidator<T> {
     sizeCalculation: () => 1,
   })
 
-  constructor({ now, clientWork }: Pick<FlightOptions<undefined>, 'clientWork'> & { now: () => number }) {
+  constructor({ now, clientWork }: Pick<SingleFlightOptions<undefined>, 'clientWork'> & { now: () => number }) {
     this.#now = now
     this.#flights = new SingleFlight({ clientWork, createProgress: () => new Map() })
   }
@@ -58,17 +58,17 @@ export class Revalidator<T> {
     key: string,
     cached: { readonly value: T; readonly at: number } | undefined,
     { freshForMs, graceMs, backOffMs }: RevalidationTimes,
-    refresh: Refresh<T>,
-  ): Promise<Revalidated<T>> {
+    refresh: RevalidationRequest<T>,
+  ): Promise<RevalidationResult<T>> {
     if (cached === undefined) return await this.refresh(key, refresh)
     const { value, at } = cached
-    if (isYoung(this.#now() - at, freshForMs)) return { value, outcome: 'hit' }
-    const stale = (reason: unknown): Revalidated<T> => {
+    if (isFresh(this.#now() - at, freshForMs)) return { value, outcome: 'hit' }
+    const stale = (reason: unknown): RevalidationResult<T> => {
       if (!isMirrorError(reason)) throw reason
       return { value, outcome: 'stale', reason, ...(at > 0 && { staleForMs: Math.max(0, this.#now() - at) }) }
     }
     const failure = this.#failures.get(key)
-    if (failure !== undefined && isYoung(this.#now() - failure.at, backOffMs)) return stale(failure.error)
+    if (failure !== undefined && isFresh(this.#now() - failure.at, backOffMs)) return stale(failure.error)
     const flight = this.#join(key, refresh)
     const isInTime = flight.progress().get(graceMs) ?? settledWithin(flight.done, graceMs - flight.ageMs)
     flight.progress().set(graceMs, isInTime)
@@ -77,7 +77,7 @@ export class Revalidator<T> {
   }
 
   /** A new value, whatever is cached. Joins a running refresh. */
-  refresh(key: string, refresh: Refresh<T>): Promise<Revalidated<T>> {
+  refresh(key: string, refresh: RevalidationRequest<T>): Promise<RevalidationResult<T>> {
     return waitForResult(this.#join(key, refresh), refresh)
   }
 
@@ -91,7 +91,7 @@ export class Revalidator<T> {
     return this.#flights.idle()
   }
 
-  #join(key: string, { fetch, cancelSignal }: Refresh<T>): Flight<T, GracePeriods> {
+  #join(key: string, { fetch, cancelSignal }: RevalidationRequest<T>): InFlightWork<T, GracePeriods> {
     const work = async (_: unknown, abandoned: AbortSignal): Promise<T> => {
       try {
         const value = await fetch(abandoned)
@@ -108,9 +108,9 @@ export class Revalidator<T> {
 }
 
 async function waitForResult<T>(
-  { done, joined }: Flight<T, GracePeriods>,
-  refresh: Refresh<T>,
-): Promise<Revalidated<T>> {
-  const value = await untilAborted(done, refresh.deadline, refresh.timeoutError)
+  { done, joined }: InFlightWork<T, GracePeriods>,
+  refresh: RevalidationRequest<T>,
+): Promise<RevalidationResult<T>> {
+  const value = await awaitUnlessAborted(done, refresh.deadline, refresh.timeoutError)
   return { value, outcome: joined ? 'coalesced' : 'miss' }
 }

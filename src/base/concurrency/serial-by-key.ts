@@ -1,5 +1,5 @@
 /** One lock for each key, granted in the order of the calls. It is not reentrant. */
-export class SerialByKey {
+export class KeyedMutex {
   readonly #tails = new Map<string, Promise<void>>()
 
   /** Waits for the lock, and keeps it until the result is disposed of. */

@@ -3,7 +3,7 @@ interface WorkCounter {
 }
 
 /** Running work that several callers may wait for. `Progress` is the state that they can observe while it runs. */
-export interface Flight<T, Progress = undefined> {
+export interface InFlightWork<T, Progress = undefined> {
   /** Settles when the work does. */
   readonly done: Promise<T>
   /** True for every caller except the one that started the work. */
@@ -14,7 +14,7 @@ export interface Flight<T, Progress = undefined> {
   progress(): Progress
 }
 
-export interface FlightOptions<Progress> {
+export interface SingleFlightOptions<Progress> {
   /** Creates the progress object of one run. By default there is none. */
   readonly createProgress?: () => Progress
   /** Counts the work that clients wait for, which is the work of callers without a `cancelSignal`. */
@@ -29,12 +29,12 @@ export class SingleFlight<T, Progress = undefined> {
   readonly #running = new Map<string, RunningWork<T, Progress>>()
   /** Includes abandoned work that has not ended yet. */
   readonly #all = new Set<Promise<T>>()
-  readonly #options: FlightOptions<Progress>
+  readonly #options: SingleFlightOptions<Progress>
 
   constructor(
     ...[options]: undefined extends Progress
-      ? [options?: FlightOptions<Progress>]
-      : [options: Required<FlightOptions<Progress>>]
+      ? [options?: SingleFlightOptions<Progress>]
+      : [options: Required<SingleFlightOptions<Progress>>]
   ) {
     this.#options = options ?? {}
   }
@@ -48,7 +48,7 @@ export class SingleFlight<T, Progress = undefined> {
     key: string,
     work: (progress: Progress, signal: AbortSignal) => Promise<T>,
     leaving?: AbortSignal,
-  ): Flight<T, Progress> {
+  ): InFlightWork<T, Progress> {
     const running = this.#running.get(key)
     const flight = running ?? this.#begin(key, work)
     flight.join(leaving)

@@ -70,7 +70,7 @@ export class StoppableThread extends Worker {
 }
 
 /** The thread's side of `StoppableThread`. Call it before any work. It does not keep the thread alive. */
-export function exitWhenAsked(): void {
+export function exitThreadOnStopRequest(): void {
   const { requests, exited } = workerData as StopChannel
   process.once('exit', () => {
     Atomics.store(exited, 0, 1)

@@ -2,7 +2,7 @@
  * Waits for shared work until `signal` fires. The work itself continues. Without a signal, it just waits.
  * @throws the result of `createError`, by default the abort reason; any error of `work`
  */
-export async function untilAborted<T>(
+export async function awaitUnlessAborted<T>(
   work: Promise<T>,
   signal: AbortSignal | undefined,
   createError: () => unknown = () => signal?.reason,

@@ -2,15 +2,15 @@ import { randomBytes } from 'node:crypto'
 import { chmod, mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../errors.ts'
-import { ignoreFixedMode } from '../runtime/file-mode.ts'
-import { describeErrno, errnoOf } from './storage-error.ts'
+import { ignoreUnsupportedChmod } from '../runtime/file-mode.ts'
+import { describeErrno, getErrnoCode } from './storage-error.ts'
 
 const TEMPORARY_SUFFIX = '.tmp'
 
 /** Readable by the owner only, or by everyone. */
 export type FileMode = 0o600 | 0o644
 
-export interface AtomicFolderOptions {
+export interface AtomicWriteDirectoryOptions {
   /** Whether only its owner can open the directory, or everyone. */
   readonly mode: 0o700 | 0o755
   /** Describes the contents in error messages, such as `the TLS keys are`. */
@@ -18,12 +18,12 @@ export interface AtomicFolderOptions {
 }
 
 /** A directory whose files change atomically. Only one process uses it. */
-export class AtomicFolder {
+export class AtomicWriteDirectory {
   readonly path: string
   readonly #mode: number
   readonly #content: string
 
-  constructor(path: string, { mode, content }: AtomicFolderOptions) {
+  constructor(path: string, { mode, content }: AtomicWriteDirectoryOptions) {
     this.path = path
     this.#mode = mode
     this.#content = content
@@ -36,7 +36,7 @@ export class AtomicFolder {
   async prepare(): Promise<void> {
     await this.#withStorageErrors(`prepare ${this.path}`, async () => {
       await mkdir(this.path, { recursive: true, mode: this.#mode })
-      await chmod(this.path, this.#mode).catch(ignoreFixedMode)
+      await chmod(this.path, this.#mode).catch(ignoreUnsupportedChmod)
       for (const name of await readdir(this.path)) {
         if (name.endsWith(TEMPORARY_SUFFIX)) await rm(this.file(name), { force: true })
       }
@@ -51,7 +51,7 @@ export class AtomicFolder {
   read(name: string): Promise<string | undefined> {
     return this.#withStorageErrors(`read ${this.file(name)}`, () =>
       readFile(this.file(name), 'utf8').catch((error: unknown) => {
-        if (errnoOf(error) === 'ENOENT') return undefined
+        if (getErrnoCode(error) === 'ENOENT') return undefined
         throw error
       }),
     )
@@ -64,7 +64,7 @@ export class AtomicFolder {
   async write(name: string, text: string, mode: FileMode): Promise<void> {
     const isCurrent = (await this.read(name)) === text
     await this.#withStorageErrors(`write ${this.file(name)}`, () =>
-      isCurrent ? chmod(this.file(name), mode).catch(ignoreFixedMode) : this.#replace(name, text, mode),
+      isCurrent ? chmod(this.file(name), mode).catch(ignoreUnsupportedChmod) : this.#replace(name, text, mode),
     )
   }
 
@@ -95,7 +95,7 @@ export class AtomicFolder {
 
 async function writeDurably(path: string, text: string, mode: FileMode): Promise<void> {
   await using file = await open(path, 'wx', mode)
-  await file.chmod(mode).catch(ignoreFixedMode)
+  await file.chmod(mode).catch(ignoreUnsupportedChmod)
   await file.writeFile(text)
   await file.sync()
 }

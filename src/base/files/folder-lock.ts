@@ -5,18 +5,18 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { MirrorError } from '../errors.ts'
 import type { Log } from '../log.ts'
 import {
-  describeThisProcess,
-  isAlive,
-  isOfOtherDirectory,
-  isOnThisMachine,
+  createLockHolder,
+  isCopiedLock,
+  isLockHolderAlive,
+  isLockHolderLocal,
   type LockHolder,
   parseLockHolder,
 } from './lock-holder.ts'
-import { errnoOf, unlessMissing } from './storage-error.ts'
+import { fallbackIfMissing, getErrnoCode } from './storage-error.ts'
 
 const HEARTBEAT_MS = 10_000
 /** A process on another machine counts as gone after this time without a heartbeat. */
-export const SILENT_MS = 45_000
+export const LOCK_HEARTBEAT_TIMEOUT_MS = 45_000
 /** An incomplete lock file is still being written, or its writer was killed. */
 const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
 /** A takeover needs milliseconds. After this time, its process was killed. */
@@ -25,7 +25,7 @@ const RETRY_DELAY_MS = 50
 const MAX_ATTEMPTS = 300
 const DIRECTORY_LABELS = { dataDir: 'data directory', stateDir: 'state directory' } as const
 
-export interface FolderLockOptions {
+export interface DirectoryLockOptions {
   /** Absolute. */
   readonly directory: string
   /** The setting that names the directory. */
@@ -48,15 +48,15 @@ interface LockSnapshot {
  * was copied with the directory, the lock is free when its heartbeat, the file's mtime, is older than 45 seconds. So
  * the clocks of these machines must agree within that time.
  */
-export class FolderLock implements AsyncDisposable {
+export class DirectoryLock implements AsyncDisposable {
   readonly #file: string
   readonly #text: string
-  readonly #options: FolderLockOptions
+  readonly #options: DirectoryLockOptions
   readonly #timer: NodeJS.Timeout
   #beat: Promise<void> | undefined
   #ended = false
 
-  private constructor(file: string, text: string, options: FolderLockOptions) {
+  private constructor(file: string, text: string, options: DirectoryLockOptions) {
     this.#file = file
     this.#text = text
     this.#options = options
@@ -67,14 +67,14 @@ export class FolderLock implements AsyncDisposable {
    * Takes the lock. The caller disposes of it to release it.
    * @throws MirrorError `CONFIGURATION` if another process has it; plain system errors otherwise.
    */
-  static async acquire(options: FolderLockOptions): Promise<FolderLock> {
+  static async acquire(options: DirectoryLockOptions): Promise<DirectoryLock> {
     const file = join(options.directory, 'lock')
-    const thisProcess = await describeThisProcess(randomUUID(), options.directory)
+    const thisProcess = await createLockHolder(randomUUID(), options.directory)
     const text = `${JSON.stringify(thisProcess, null, 2)}\n`
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       await createLock(file, text)
       const seen = await readLock(file)
-      if (seen?.text === text) return new FolderLock(file, text, options)
+      if (seen?.text === text) return new DirectoryLock(file, text, options)
       if (seen === undefined) continue
       if (await isStale(seen, thisProcess, options)) await deleteIfStale(file, thisProcess, options)
       else await delay(RETRY_DELAY_MS)
@@ -127,11 +127,11 @@ export class FolderLock implements AsyncDisposable {
     const now = new Date()
     const touching = utimes(this.#file, now, now).catch(async (error: unknown) => {
       // Only a file's owner may set its times. If mount options choose the owner, a write still updates them.
-      if (errnoOf(error) !== 'EPERM') throw error
+      if (getErrnoCode(error) !== 'EPERM') throw error
       await using handle = await open(this.#file, 'r+')
       if ((await handle.readFile('utf8')) === this.#text) await handle.write(this.#text, 0)
     })
-    await unlessMissing(touching, undefined)
+    await fallbackIfMissing(touching, undefined)
     return true
   }
 }
@@ -150,14 +150,14 @@ async function createLock(file: string, text: string): Promise<boolean> {
     }
     return true
   } catch (error) {
-    if (errnoOf(error) === 'EEXIST') return false
+    if (getErrnoCode(error) === 'EEXIST') return false
     throw error
   }
 }
 
 async function readLock(file: string): Promise<LockSnapshot | undefined> {
-  const text = await unlessMissing(readFile(file, 'utf8'), undefined)
-  const stats = await unlessMissing(stat(file), undefined)
+  const text = await fallbackIfMissing(readFile(file, 'utf8'), undefined)
+  const stats = await fallbackIfMissing(stat(file), undefined)
   if (text === undefined || stats === undefined) return undefined
   return { text, ageMs: Date.now() - stats.mtimeMs }
 }
@@ -166,17 +166,17 @@ async function readLock(file: string): Promise<LockSnapshot | undefined> {
 async function isStale(
   seen: LockSnapshot,
   thisProcess: LockHolder,
-  { directory, key }: FolderLockOptions,
+  { directory, key }: DirectoryLockOptions,
 ): Promise<boolean> {
   const holder = parseLockHolder(seen.text)
   if (holder === undefined) return seen.ageMs > INCOMPLETE_LOCK_TIMEOUT_MS
-  const isLocal = isOnThisMachine(holder, thisProcess)
+  const isLocal = isLockHolderLocal(holder, thisProcess)
   // The lock was copied, and its heartbeats go to the original directory. A share mounted twice looks the same.
-  const isCopy = isLocal && isOfOtherDirectory(holder, thisProcess)
-  const hasTimedOut = seen.ageMs > SILENT_MS
-  if (isLocal && !isCopy ? !(await isAlive(holder, thisProcess)) : hasTimedOut) return true
+  const isCopy = isLocal && isCopiedLock(holder, thisProcess)
+  const hasTimedOut = seen.ageMs > LOCK_HEARTBEAT_TIMEOUT_MS
+  if (isLocal && !isCopy ? !(await isLockHolderAlive(holder, thisProcess)) : hasTimedOut) return true
   const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
-  const again = `start again in ${SILENT_MS / 1000} seconds`
+  const again = `start again in ${LOCK_HEARTBEAT_TIMEOUT_MS / 1000} seconds`
   const advice = isCopy
     ? `If this directory is a copy of that process's directory, delete the lock file, or ${again}`
     : isLocal
@@ -190,7 +190,7 @@ async function isStale(
  * Deletes the lock if it is still stale. Starting processes do this one at a time, under a second lock file. Otherwise
  * a slow process could delete the lock that a fast one has just written.
  */
-async function deleteIfStale(file: string, thisProcess: LockHolder, options: FolderLockOptions): Promise<void> {
+async function deleteIfStale(file: string, thisProcess: LockHolder, options: DirectoryLockOptions): Promise<void> {
   const takeover = `${file}.takeover`
   // It is empty, so that it also fits on a full disk.
   if (!(await createLock(takeover, ''))) {

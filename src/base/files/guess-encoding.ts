@@ -1,5 +1,5 @@
 /** Detects UTF-8 or UTF-16, with or without a byte order mark, and Windows-1252. */
-export function decodeByGuess(bytes: Buffer): string {
+export function decodeWithGuessedEncoding(bytes: Buffer): string {
   const [first, second] = bytes
   // Without a mark, the zero byte of an ASCII character shows the byte order.
   if ((first === 0xff && second === 0xfe) || second === 0) return new TextDecoder('utf-16le').decode(bytes)

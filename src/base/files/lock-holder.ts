@@ -2,7 +2,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { z } from 'zod'
 import { parseJson } from '../json.ts'
-import { errnoOf } from './storage-error.ts'
+import { getErrnoCode } from './storage-error.ts'
 
 /** The content of a lock file: the process that has the lock. */
 const lockHolderSchema = z.object({
@@ -25,7 +25,7 @@ export type LockHolder = z.infer<typeof lockHolderSchema>
  * Describes this process, for a new lock on `directory`.
  * @throws plain system errors
  */
-export async function describeThisProcess(token: string, directory: string): Promise<LockHolder> {
+export async function createLockHolder(token: string, directory: string): Promise<LockHolder> {
   const bootId = await findBootId()
   const start = (await findProcess(process.pid))?.start
   return {
@@ -45,13 +45,13 @@ export function parseLockHolder(text: string): LockHolder | undefined {
 }
 
 /** True if the holder runs, or ran, on this machine. Only then does `isLockHolderAlive` work. */
-export function isOnThisMachine(holder: LockHolder, thisProcess: LockHolder): boolean {
+export function isLockHolderLocal(holder: LockHolder, thisProcess: LockHolder): boolean {
   if (holder.hostname !== thisProcess.hostname) return false
   return holder.bootId === undefined || thisProcess.bootId === undefined || holder.bootId === thisProcess.bootId
 }
 
 /** True if the holder still runs: a process has its pid and its start time. */
-export async function isAlive(holder: LockHolder, thisProcess: LockHolder): Promise<boolean> {
+export async function isLockHolderAlive(holder: LockHolder, thisProcess: LockHolder): Promise<boolean> {
   if (!hasProcess(holder.pid)) return false
   const found = await findProcess(holder.pid)
   // A zombie: killed, but its parent has not collected it yet.
@@ -62,7 +62,7 @@ export async function isAlive(holder: LockHolder, thisProcess: LockHolder): Prom
 }
 
 /** True if the lock came with a copy of another directory. */
-export function isOfOtherDirectory(holder: LockHolder, thisProcess: LockHolder): boolean {
+export function isCopiedLock(holder: LockHolder, thisProcess: LockHolder): boolean {
   return holder.folder !== undefined && holder.folder !== thisProcess.folder
 }
 
@@ -75,7 +75,7 @@ function hasProcess(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch (error) {
-    return errnoOf(error) !== 'ESRCH'
+    return getErrnoCode(error) !== 'ESRCH'
   }
 }
 

@@ -1,6 +1,6 @@
 import { chmod, rename, rm, writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { errnoOf } from './storage-error.ts'
+import { getErrnoCode } from './storage-error.ts'
 
 const WINDOWS_WAITS_MS = [10, 30, 100, 300, 1_000]
 
@@ -13,7 +13,7 @@ export async function replaceFile(from: string, to: string): Promise<void> {
     try {
       return await rename(from, to)
     } catch (error) {
-      if (!['EPERM', 'EACCES', 'EBUSY'].includes(errnoOf(error) ?? '')) throw error
+      if (!['EPERM', 'EACCES', 'EBUSY'].includes(getErrnoCode(error) ?? '')) throw error
     }
     await sleep(waitMs)
   }

@@ -1,9 +1,9 @@
 import { constants } from 'node:os'
 import { dirname } from 'node:path'
-import { isMirrorError, MirrorError, messageOf } from '../errors.ts'
+import { getErrorMessage, isMirrorError, MirrorError } from '../errors.ts'
 
 /** The errno name of a system error, e.g. `ENOENT`; undefined for anything else. */
-export function errnoOf(error: unknown): string | undefined {
+export function getErrnoCode(error: unknown): string | undefined {
   if (!(error instanceof Error) || !('code' in error) || typeof error.code !== 'string') return undefined
   // libuv has no name for a reached quota and calls it "Unknown system error".
   if ('errno' in error && error.errno === -constants.errno.EDQUOT) return 'EDQUOT'
@@ -12,7 +12,7 @@ export function errnoOf(error: unknown): string | undefined {
 
 /** Like `getErrnoCode`, but always returns text for a message. */
 export function describeErrno(error: unknown): string {
-  return errnoOf(error) ?? 'unknown error'
+  return getErrnoCode(error) ?? 'unknown error'
 }
 
 /**
@@ -20,14 +20,14 @@ export function describeErrno(error: unknown): string {
  * `MirrorError` passes through.
  * @param operation What failed, as a verb phrase: `write`, `set aside`.
  */
-export function storageError(operation: string, path: string, cause: unknown): MirrorError {
+export function toStorageError(operation: string, path: string, cause: unknown): MirrorError {
   if (isMirrorError(cause)) return cause
-  const errno = errnoOf(cause)
+  const errno = getErrnoCode(cause)
   if (errno === 'ENOSPC')
     return new MirrorError('STORAGE_FULL', ...messageAndFields(operation, path, 'the disk is full'), cause)
   if (errno === 'EDQUOT')
     return new MirrorError('STORAGE_FULL', ...messageAndFields(operation, path, 'the quota is used up'), cause)
-  const why = errno === 'EXDEV' ? describeCrossDeviceError(cause as Error) : (errno ?? messageOf(cause))
+  const why = errno === 'EXDEV' ? describeCrossDeviceError(cause as Error) : (errno ?? getErrorMessage(cause))
   return new MirrorError('STORAGE_FAILED', ...messageAndFields(operation, path, why), cause)
 }
 
@@ -36,16 +36,16 @@ export async function withStorageErrors<T>(operation: string, path: string, acti
   try {
     return await action()
   } catch (error) {
-    throw storageError(operation, path, error)
+    throw toStorageError(operation, path, error)
   }
 }
 
 /** Awaits `action`, and returns `fallback` if a file or directory does not exist. */
-export async function unlessMissing<T, F>(action: Promise<T>, fallback: F): Promise<T | F> {
+export async function fallbackIfMissing<T, F>(action: Promise<T>, fallback: F): Promise<T | F> {
   try {
     return await action
   } catch (error) {
-    if (errnoOf(error) === 'ENOENT' || errnoOf(error) === 'ENOTDIR') return fallback
+    if (getErrnoCode(error) === 'ENOENT' || getErrnoCode(error) === 'ENOTDIR') return fallback
     throw error
   }
 }

@@ -5,7 +5,7 @@ import { isMirrorError } from '../errors.ts'
 
 const NO_TIME = new Date(0)
 
-export interface TarFile {
+export interface TarInputFile {
   readonly name: string
   /** Bytes. `content` must have exactly this size. */
   readonly size: number
@@ -17,7 +17,7 @@ export interface TarFile {
  * Adds a file to a tar without time or owner, so that equal files give equal bytes. Add one file at a time.
  * @throws what `content` throws
  */
-export async function addTarFile(tar: Pack, { content, ...file }: TarFile): Promise<void> {
+export async function addTarFile(tar: Pack, { content, ...file }: TarInputFile): Promise<void> {
   const packed = Promise.withResolvers<void>()
   packed.promise.catch(() => undefined)
   const entry = tar.entry({ ...file, mtime: NO_TIME, uid: 0, gid: 0 }, (error) =>
@@ -33,7 +33,7 @@ export async function addTarFile(tar: Pack, { content, ...file }: TarFile): Prom
  * @throws any error of `files`
  */
 export async function* packTar(
-  files: Iterable<TarFile> | AsyncIterable<TarFile>,
+  files: Iterable<TarInputFile> | AsyncIterable<TarInputFile>,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const tar = createPack()
   const feeding = (async () => {
@@ -58,7 +58,7 @@ export interface TarEntry {
 }
 
 /** @throws any error of `archive`; `toError(cause)` if it is damaged, incomplete or not a tar */
-export async function* unpackTar(
+export async function* readTarEntries(
   archive: AsyncIterable<Uint8Array>,
   toError: (cause: unknown) => Error,
 ): AsyncGenerator<TarEntry, void, undefined> {

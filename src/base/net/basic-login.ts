@@ -1,17 +1,17 @@
-import { attempt } from '../errors.ts'
+import { tryOrUndefined } from '../errors.ts'
 
 /** User name and password for a host. They are a secret: no text, record or log may contain them. */
-export interface BasicLogin {
+export interface BasicAuthLogin {
   readonly user: string
   readonly password: string
 }
 
 /** The login in a URL. Undefined without a password: a name alone is useless, and common in URLs of Azure DevOps. */
-export function findLogin({ username, password }: URL): BasicLogin | undefined {
-  return password === '' ? undefined : { user: decodePercent(username), password: decodePercent(password) }
+export function findUrlLogin({ username, password }: URL): BasicAuthLogin | undefined {
+  return password === '' ? undefined : { user: percentDecode(username), password: percentDecode(password) }
 }
 
-export function withoutLogin(url: URL): URL {
+export function stripUrlLogin(url: URL): URL {
   const plain = new URL(url)
   plain.username = ''
   plain.password = ''
@@ -19,11 +19,11 @@ export function withoutLogin(url: URL): URL {
 }
 
 /** The value of `Authorization` for a login. */
-export function formatBasic({ user, password }: BasicLogin): string {
+export function formatBasicAuthHeader({ user, password }: BasicAuthLogin): string {
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`
 }
 
 /** Text with an invalid escape stays as it is. */
-export function decodePercent(text: string): string {
-  return attempt(() => decodeURIComponent(text)) ?? text
+export function percentDecode(text: string): string {
+  return tryOrUndefined(() => decodeURIComponent(text)) ?? text
 }

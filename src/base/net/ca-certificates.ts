@@ -1,8 +1,8 @@
 import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { getCACertificates } from 'node:tls'
-import { attempt, MirrorError } from '../errors.ts'
-import { errnoOf } from '../files/storage-error.ts'
+import { MirrorError, tryOrUndefined } from '../errors.ts'
+import { getErrnoCode } from '../files/storage-error.ts'
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
@@ -10,14 +10,14 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
  * The CA certificates that are trusted by default, as PEM: those of Node.js, and the machine's as Go finds them (the
  * system store, `SSL_CERT_FILE`, `SSL_CERT_DIR`). The first call takes 0.1 s.
  */
-export function listPublicRoots(): string[] {
+export function listDefaultRootCas(): string[] {
   return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
 }
 
 /** The certificates in a file in PEM or DER format; at least one. @throws MirrorError `CONFIGURATION` */
 export async function readCaFile(file: string): Promise<X509Certificate[]> {
   const bytes = await readFile(file).catch((error: unknown) => {
-    throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${errnoOf(error)})`, {}, error)
+    throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${getErrnoCode(error)})`, {}, error)
   })
   const certificates = parseCertificates(bytes)
   if (certificates.length > 0) return certificates
@@ -27,7 +27,7 @@ export async function readCaFile(file: string): Promise<X509Certificate[]> {
 /** All valid certificates in PEM format. Bytes may also be one certificate in DER format. */
 export function parseCertificates(content: Buffer | string): X509Certificate[] {
   const encoded = content.toString().match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
-  return encoded.flatMap((each) => attempt(() => new X509Certificate(each)) ?? [])
+  return encoded.flatMap((each) => tryOrUndefined(() => new X509Certificate(each)) ?? [])
 }
 
 /** The certificates in a PEM file. None if it cannot be read. */

@@ -3,7 +3,7 @@ import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest, type R
 import { finished, type Readable } from 'node:stream'
 import { urlToHttpOptions } from 'node:url'
 import { MirrorError } from '../errors.ts'
-import { decodePercent } from './basic-login.ts'
+import { percentDecode } from './basic-login.ts'
 import { isLoopbackUrl } from './loopback.ts'
 import { createProxySelector } from './proxy.ts'
 
@@ -12,7 +12,7 @@ import { createProxySelector } from './proxy.ts'
  * them. It uses Node's client, because undici takes longer to load than all the rest of `exec`.
  */
 
-export interface TransportRequest {
+export interface HttpTransportRequest {
   readonly method?: string | undefined
   readonly headers?: OutgoingHttpHeaders
   /** If the stream fails, so does the request. The caller destroys it. */
@@ -35,7 +35,7 @@ export interface TransportError extends NodeJS.ErrnoException {
  * Connections to the host of `url`, through the proxy of the environment unless the host is this machine.
  * @throws MirrorError `CONFIGURATION` if that proxy cannot be used
  */
-export function createAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
+export function createHttpAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
   const options = { keepAlive: true, proxyEnv: selectProxy(url) }
   if (url.protocol === 'http:') return new HttpAgent(options)
   return new HttpsAgent({ ...options, ...tls, allowPartialTrustChain: true })
@@ -58,7 +58,7 @@ export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
     const proxyUrl = new URL(text.includes('://') ? text : `http://${text}`)
     // Node.js throws for a login with a "%" that starts no escape.
     for (const part of ['username', 'password'] as const)
-      proxyUrl[part] = encodeURIComponent(decodePercent(proxyUrl[part]))
+      proxyUrl[part] = encodeURIComponent(percentDecode(proxyUrl[part]))
     return { [name]: proxyUrl.href }
   }
   const message = `${name} names a SOCKS proxy, which this command cannot use; name an HTTP proxy, or add ${url.hostname} to NO_PROXY`
@@ -70,9 +70,9 @@ export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
  * @param target a URL, or a `protocol`, a `path`, and a host or socket with its TLS options
  * @throws TransportError
  */
-export function sendHttp(
+export function sendHttpRequest(
   target: URL | RequestOptions,
-  { body, connectMs, idleTimeoutMs, agent, ...options }: TransportRequest = {},
+  { body, connectMs, idleTimeoutMs, agent, ...options }: HttpTransportRequest = {},
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const destination = target instanceof URL ? urlToHttpOptions(target) : target
@@ -95,7 +95,7 @@ export function sendHttp(
 }
 
 /** Reads a whole response. @throws RangeError if it is larger than `maxBytes`; what the stream throws */
-export async function readWhole(response: Readable, maxBytes: number): Promise<Buffer> {
+export async function readResponseBody(response: Readable, maxBytes: number): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0
   for await (const chunk of response) {

@@ -1,4 +1,4 @@
-import { bareHostname } from './authority.ts'
+import { getUnbracketedHostname } from './authority.ts'
 
 /** True for an address that only this machine reaches. An IPv6 address has no brackets. */
 export function isLoopback(host: string): boolean {
@@ -6,10 +6,10 @@ export function isLoopback(host: string): boolean {
 }
 
 /** Also true for a name below `localhost`, which most resolvers map to this machine, but not all. */
-export function isLocalName(host: string): boolean {
+export function isLocalhostName(host: string): boolean {
   return isLoopback(host) || host.endsWith('.localhost')
 }
 
 export function isLoopbackUrl(url: URL): boolean {
-  return isLoopback(bareHostname(url))
+  return isLoopback(getUnbracketedHostname(url))
 }

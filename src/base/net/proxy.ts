@@ -1,8 +1,8 @@
 import { BlockList, isIP } from 'node:net'
 import { MirrorError } from '../errors.ts'
-import { type Authority, authorityOf, bareHostname } from './authority.ts'
-import { decodePercent, formatBasic, withoutLogin } from './basic-login.ts'
-import { isLocalName } from './loopback.ts'
+import { getHostPort, getUnbracketedHostname, type HostPort } from './authority.ts'
+import { formatBasicAuthHeader, percentDecode, stripUrlLogin } from './basic-login.ts'
+import { isLocalhostName } from './loopback.ts'
 import { parseSocksProxy, type SocksProxy } from './socks.ts'
 
 /** Proxies from the environment or the configuration. The URLs may contain credentials. */
@@ -17,15 +17,15 @@ export interface ProxySettings {
 export interface HttpProxy {
   readonly kind: 'http'
   readonly url: URL
-  readonly authority: Authority
+  readonly authority: HostPort
   /** Value of `Proxy-Authorization`. */
   readonly authorization: string | undefined
 }
 
-export type Proxy = HttpProxy | SocksProxy
+export type OutboundProxy = HttpProxy | SocksProxy
 
 export interface ProxySelector {
-  find(url: URL): Proxy | undefined
+  find(url: URL): OutboundProxy | undefined
 }
 
 /**
@@ -45,7 +45,7 @@ export function createProxySelector(settings: ProxySettings | undefined): ProxyS
   }
 }
 
-function parseProxy(text: string | undefined): Proxy | undefined {
+function parseProxy(text: string | undefined): OutboundProxy | undefined {
   if (text === undefined || text === '') return undefined
   const url = URL.parse(text.includes('://') ? text : `http://${text}`)
   const socks = url === null ? undefined : parseSocksProxy(url)
@@ -54,9 +54,9 @@ function parseProxy(text: string | undefined): Proxy | undefined {
     const message = 'The proxy is not a URL of the form http://[user:password@]host:port or socks5://…'
     throw new MirrorError('CONFIGURATION', message, { key: 'upstream.proxy' })
   }
-  const login = { user: decodePercent(url.username), password: decodePercent(url.password) }
-  const authorization = login.user === '' ? undefined : formatBasic(login)
-  return { kind: 'http', url: withoutLogin(url), authority: authorityOf(url), authorization }
+  const login = { user: percentDecode(url.username), password: percentDecode(url.password) }
+  const authorization = login.user === '' ? undefined : formatBasicAuthHeader(login)
+  return { kind: 'http', url: stripUrlLogin(url), authority: getHostPort(url), authorization }
 }
 
 type Bypass = (url: URL) => boolean
@@ -67,7 +67,7 @@ function createBypass(noProxy: string): Bypass {
     .split(/[\s,]+/)
     .filter((entry) => entry !== '')
     .map(parseBypassRule)
-  return (url) => isLocalName(bareHostname(url)) || rules.some((rule) => rule(url))
+  return (url) => isLocalhostName(getUnbracketedHostname(url)) || rules.some((rule) => rule(url))
 }
 
 function parseBypassRule(entry: string): Bypass {
@@ -78,7 +78,7 @@ function parseBypassRule(entry: string): Bypass {
   const [, host = '', port] = /^(.*?)(?::(\d+))?$/.exec(entry) ?? []
   const name = host.replace(/^\[|\]$/g, '')
   const matchesHost = isIP(name) === 0 ? createSuffixRule(name) : createNetworkRule(name, isIP(name) === 4 ? 32 : 128)
-  return (url) => matchesHost(url) && (port === undefined || authorityOf(url).endsWith(`:${port}`))
+  return (url) => matchesHost(url) && (port === undefined || getHostPort(url).endsWith(`:${port}`))
 }
 
 function createSuffixRule(name: string): Bypass {
@@ -94,7 +94,7 @@ function createNetworkRule(network: string, prefix: number): Bypass {
   const list = new BlockList()
   list.addSubnet(network, prefix, version === 4 ? 'ipv4' : 'ipv6')
   return (url) => {
-    const host = bareHostname(url)
+    const host = getUnbracketedHostname(url)
     return isIP(host) !== 0 && list.check(host, isIP(host) === 4 ? 'ipv4' : 'ipv6')
   }
 }

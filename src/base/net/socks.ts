@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
-import { bareHostname } from './authority.ts'
-import { type BasicLogin, findLogin, withoutLogin } from './basic-login.ts'
+import { getUnbracketedHostname } from './authority.ts'
+import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from './basic-login.ts'
 
 const DEFAULT_PORT = '1080'
 
@@ -9,15 +9,15 @@ export interface SocksProxy {
   readonly kind: 'socks5'
   /** With its port, and without the login. */
   readonly url: URL
-  readonly login: BasicLogin | undefined
+  readonly login: BasicAuthLogin | undefined
 }
 
 /** Reads `socks5://[user:password@]host[:port]`, also with `socks5h`. Undefined for other schemes. */
 export function parseSocksProxy(url: URL): SocksProxy | undefined {
   if (!/^socks5h?:$/.test(url.protocol)) return undefined
-  const plain = withoutLogin(url)
+  const plain = stripUrlLogin(url)
   plain.port ||= DEFAULT_PORT
-  return { kind: 'socks5', url: plain, login: findLogin(url) }
+  return { kind: 'socks5', url: plain, login: findUrlLogin(url) }
 }
 
 /** Opens a TCP connection to a host through a proxy. The package is loaded at the first use. */
@@ -30,7 +30,7 @@ export async function connectThroughSocks(
   const connecting = SocksClient.createConnection({
     command: 'connect',
     proxy: {
-      host: bareHostname(url),
+      host: getUnbracketedHostname(url),
       port: Number(url.port),
       type: 5,
       ...(login && { userId: login.user, password: login.password }),

@@ -2,6 +2,6 @@
  * True if `ageMs` is below `limitMs`. A negative age means that the clock was set back. It counts as stale, or the
  * value could stay fresh for years.
  */
-export function isYoung(ageMs: number, limitMs: number): boolean {
+export function isFresh(ageMs: number, limitMs: number): boolean {
   return ageMs >= 0 && ageMs < limitMs
 }

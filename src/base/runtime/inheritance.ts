@@ -87,7 +87,7 @@ interface InheritingOptions {
  * Like `spawn`, but each variable that `env` does not change keeps its exact bytes. `spawn` always passes decoded
  * copies, so this briefly changes the environment of this process, and lets the child inherit it.
  */
-export function spawnInheriting(file: string, args: readonly string[], options: InheritingOptions): ChildProcess {
+export function spawnPreservingEnv(file: string, args: readonly string[], options: InheritingOptions): ChildProcess {
   const { env, stdio, ...rest } = options
   const before = { ...process.env }
   const changed = Object.keys({ ...before, ...env }).filter((name) => env[name] !== before[name])

@@ -3,7 +3,7 @@ import type { EventEmitter } from 'node:events'
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
 import type { Writable } from 'node:stream'
-import { listInheritedStdio, spawnInheriting } from './inheritance.ts'
+import { listInheritedStdio, spawnPreservingEnv } from './inheritance.ts'
 
 const FORWARDED_SIGNALS: readonly NodeJS.Signals[] = [
   'SIGINT',
@@ -19,16 +19,16 @@ const COPY_WAIT_MS = 100
 /** A signal that the child received more than this long before the launcher's report is a separate signal. */
 const REPORT_DELAY_MS = 1_000
 /** With these flags and variables, a mirror uses less memory and is no slower. */
-export const FLAGS = ['--max-semi-space-size=2']
-export const VARIABLES = { MALLOC_ARENA_MAX: '2' }
+export const SERVER_NODE_FLAGS = ['--max-semi-space-size=2']
+export const SERVER_NODE_ENVIRONMENT = { MALLOC_ARENA_MAX: '2' }
 
 /**
  * Runs the program again with the Node.js that npm installs with it, for machines whose Node.js is too old. This
  * process becomes a launcher, and exits the way the child does. The child has the same arguments, descriptors, terminal
  * and process group. `variables` are added unless they are set. Returns false if there is no bundled Node.js.
  */
-export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolean {
-  const node = findPackedNode()
+export function restartWithBundledNode(variables: NodeJS.ProcessEnv = {}): boolean {
+  const node = findBundledNode()
   if (node === undefined) return false
   const [, file = '', ...args] = process.argv
   const stdio: IOType[] = [...listInheritedStdio(), 'ignore']
@@ -36,7 +36,7 @@ export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolea
   // after a gap Node.js no longer marks descriptors close-on-exec, and the command of `exec` would get it.
   const fd = stdio.indexOf('ignore')
   const env = { ...variables, ...process.env, NODE_CHANNEL_FD: String(fd) }
-  const child = spawnInheriting(node, [...FLAGS, file, ...args], { env, stdio: stdio.with(fd, 'pipe') })
+  const child = spawnPreservingEnv(node, [...SERVER_NODE_FLAGS, file, ...args], { env, stdio: stdio.with(fd, 'pipe') })
   const channel = (child.stdio[fd] as Writable).on('error', () => undefined)
   // Only the child can tell whether it got the signal too. Sending fails only if the child has ended.
   for (const signal of FORWARDED_SIGNALS) process.on(signal, () => channel.write(`"${signal}"\n`))
@@ -58,7 +58,7 @@ export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolea
  * The child's side of `restartWithBundledNode`. A signal arrives once, whether it was sent to the launcher or to the
  * whole process group. If the launcher is killed, this process gets SIGTERM.
  */
-export function followLauncher(): void {
+export function receiveLauncherSignals(): void {
   const events: EventEmitter = process
   const emit = events.emit.bind(events)
   /** Signals that this process got itself, and that the launcher has not reported yet. */
@@ -84,7 +84,7 @@ export function followLauncher(): void {
 }
 
 /** The path of the Node.js that npm installs with the program. Undefined if there is none. */
-export function findPackedNode(): string | undefined {
+export function findBundledNode(): string | undefined {
   try {
     return createRequire(import.meta.url).resolve(`node-linux-${process.arch}/bin/node`)
   } catch {

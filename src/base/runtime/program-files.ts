@@ -15,7 +15,7 @@ const OPENPGP = 'openpgp'
  * Opens the bundle's files, and loads code from these descriptors from now on. Unlike loading everything at startup,
  * this costs no memory. Threads and child processes still start from the directory. Does nothing when run from source.
  */
-export function pinProgramFiles(): void {
+export function keepCodeFilesOpen(): void {
   if (import.meta.url.endsWith('.ts')) return
   const pinned = new Map<string, number>()
   const urls = new Map<string, string>()
@@ -42,12 +42,12 @@ export function pinProgramFiles(): void {
 }
 
 /** False while threads and child processes cannot start. */
-export function isProgramPresent(): boolean {
+export function areCodeFilesPresent(): boolean {
   return existsSync(new URL(import.meta.url))
 }
 
 /** The error to report if a thread failed because its code is missing, which says nothing about its input. */
-export function findProgramMissing(error: Error): MirrorError<'PROGRAM_MISSING'> | undefined {
+export function toProgramMissingError(error: Error): MirrorError<'PROGRAM_MISSING'> | undefined {
   if (!('code' in error) || !String(error.code).endsWith('MODULE_NOT_FOUND')) return undefined
   const message = 'the program files of this mirror are being replaced, or were moved; try again, or restart the mirror'
   return new MirrorError('PROGRAM_MISSING', message, {}, error)

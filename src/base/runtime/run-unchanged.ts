@@ -6,7 +6,7 @@
  * rebuilt from the kernel's copy. `env -S` expands the values itself, which keeps them out of any list of arguments.
  * The `sh` of macOS keeps all names. BusyBox has no `env -S`, so if its `sh` drops names, those alone become arguments.
  */
-export const RUN_UNCHANGED = `terramirror_keep() {
+export const ENV_PRESERVING_EXEC_SCRIPT = `terramirror_keep() {
   terramirror_count=$((terramirror_count + 1))
   export "_$terramirror_count=$1"
   terramirror_all="$terramirror_all \\\${_$terramirror_count}"

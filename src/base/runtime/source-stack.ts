@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { SourceMap } from 'node:module'
-import { attempt } from '../errors.ts'
+import { tryOrUndefined } from '../errors.ts'
 
 const BUNDLE_POSITION = /(file:\/\/[^\s()]+\.js):(\d+):(\d+)/g
 
@@ -10,7 +10,7 @@ const maps = new Map<string, SourceMap | undefined>()
  * Maps a stack trace from the bundle to the sources: `src/server/startup/server.ts:10:5`. Maps load only when a bug is
  * reported, whereas `--enable-source-maps` would cost every start 6 MB. Positions without a map stay unchanged.
  */
-export function nameSources(stack: string): string {
+export function applySourceMaps(stack: string): string {
   return stack.replaceAll(BUNDLE_POSITION, (position: string, url: string, line: string, column: string) => {
     const origin = findMap(url)?.findOrigin(Number(line), Number(column))
     if (origin === undefined || !('fileName' in origin)) return position
@@ -20,6 +20,6 @@ export function nameSources(stack: string): string {
 
 function findMap(url: string): SourceMap | undefined {
   const read = () => new SourceMap(JSON.parse(readFileSync(new URL(`${url}.map`), 'utf8')))
-  if (!maps.has(url)) maps.set(url, attempt(read))
+  if (!maps.has(url)) maps.set(url, tryOrUndefined(read))
   return maps.get(url)
 }

@@ -1,25 +1,25 @@
 import tls from 'node:tls'
-import type { AtomicFolder } from '../files/atomic-folder.ts'
+import type { AtomicWriteDirectory } from '../files/atomic-folder.ts'
 import type { Log } from '../log.ts'
 import { parseCertificates } from '../net/ca-certificates.ts'
 import type { CertificateAuthority } from './certificate-authority.ts'
 import {
-  chooseByAddress,
-  groupNames,
-  listClientWarnings,
-  type NameGroup,
+  type CertificateNameGroup,
+  chooseCertificateByAddress,
+  groupNamesByCaCertificate,
+  listCertificateWarnings,
   ServedCertificate,
 } from './certificate-choice.ts'
-import { isPermitted } from './certificate-names.ts'
-import { findRenewalReason, issueServerCertificate, type KeyPair } from './server-certificate.ts'
-import { AUTHORITY, ensureAuthority } from './stored-authority.ts'
+import { isNamePermittedByCa } from './certificate-names.ts'
+import { type CertificateKeyPair, findCertificateRenewalReason, issueServerCertificate } from './server-certificate.ts'
+import { CA_CERTIFICATE_FILE, ensurePrivateCa } from './stored-authority.ts'
 import { DAY_MS } from './x509-library.ts'
 
 export interface AutomaticCertificateOptions {
   /** Where keys and certificates are kept; only the mirror can open it. */
-  readonly directory: AtomicFolder
+  readonly directory: AtomicWriteDirectory
   /** A world-readable directory with copies of the CA files for clients. */
-  readonly trustDirectory: AtomicFolder
+  readonly trustDirectory: AtomicWriteDirectory
   /** The names that must be in the certificate. */
   readonly names: readonly string[]
   /** The machine's name. It is omitted if the CA may not sign for it. */
@@ -79,7 +79,7 @@ export class AutomaticCertificate implements AsyncDisposable {
 
   /** For `https.createServer` and `setSecureContext`. */
   secureContext(localAddress?: string): ServedCertificate['options'] {
-    return chooseByAddress(this.#served, localAddress).options
+    return chooseCertificateByAddress(this.#served, localAddress).options
   }
 
   contextForName(name: string): tls.SecureContext | undefined {
@@ -105,7 +105,7 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   get caFile(): string {
-    return this.#fileForClients(AUTHORITY)
+    return this.#fileForClients(CA_CERTIFICATE_FILE)
   }
 
   get caBundleFile(): string {
@@ -145,11 +145,11 @@ export class AutomaticCertificate implements AsyncDisposable {
     const clock = this.#options.now()
     this.#checkedAt = clock.getTime()
     const now = await this.#getPlausibleTime(clock)
-    const { all, current } = await ensureAuthority(this.#options, now)
-    const groups = groupNames(all, this.#listNames(current))
+    const { all, current } = await ensurePrivateCa(this.#options, now)
+    const groups = groupNamesByCaCertificate(all, this.#listNames(current))
     const served: ServedCertificate[] = []
     for (const group of groups) served.push(await this.#ensureCertificate(current, group, served.length, now))
-    for (const warning of listClientWarnings(all, groups, now)) this.#options.log.warn(warning)
+    for (const warning of listCertificateWarnings(all, groups, now)) this.#options.log.warn(warning)
     this.#caPem = current.certificate.toString()
     if (served.map(({ options }) => options.cert).join() !== this.#served.map(({ options }) => options.cert).join()) {
       this.#served = served
@@ -168,7 +168,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     const { directory, trustDirectory, log } = this.#options
     try {
       await trustDirectory.prepare()
-      for (const name of [AUTHORITY, CA_BUNDLE_FILE])
+      for (const name of [CA_CERTIFICATE_FILE, CA_BUNDLE_FILE])
         await trustDirectory.write(name, (await directory.read(name)) ?? '', 0o644)
       this.#hasCopies = true
     } catch (error) {
@@ -184,7 +184,7 @@ export class AutomaticCertificate implements AsyncDisposable {
   /** The first certificate is stored, so that most starts need not load the library that issues certificates. */
   async #ensureCertificate(
     ca: CertificateAuthority,
-    group: NameGroup,
+    group: CertificateNameGroup,
     index: number,
     now: Date,
   ): Promise<ServedCertificate> {
@@ -194,9 +194,11 @@ export class AutomaticCertificate implements AsyncDisposable {
       index === 0
         ? { certificate: await directory.read(SERVER_CERTIFICATE_FILE), key: await directory.read(SERVER_KEY_FILE) }
         : { certificate: this.#served[index]?.options.cert, key: this.#served[index]?.options.key }
-    const reason = await findRenewalReason(existing, { authority: ca, names, now })
+    const reason = await findCertificateRenewalReason(existing, { authority: ca, names, now })
     const pair =
-      reason === undefined ? (existing as KeyPair) : await issueServerCertificate(ca, names, now, { namesEdition })
+      reason === undefined
+        ? (existing as CertificateKeyPair)
+        : await issueServerCertificate(ca, names, now, { namesEdition })
     const served = new ServedCertificate(pair, chain, names)
     if (index === 0) {
       await directory.write(SERVER_KEY_FILE, pair.key, 0o600)
@@ -211,7 +213,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     if (clock >= EARLIEST_TIME) return clock
     const { directory, log } = this.#options
     log.warn(`the clock says ${clock.toISOString()}; TLS certificates are not renewed until it is corrected`)
-    const stored = await Promise.all([AUTHORITY, SERVER_CERTIFICATE_FILE].map((name) => directory.read(name)))
+    const stored = await Promise.all([CA_CERTIFICATE_FILE, SERVER_CERTIFICATE_FILE].map((name) => directory.read(name)))
     const starts = stored.flatMap((pem) => parseCertificates(pem ?? '')[0]?.validFromDate.getTime() ?? [])
     return new Date(Math.max(clock.getTime(), ...starts.map((start) => start + DAY_MS)))
   }
@@ -220,7 +222,7 @@ export class AutomaticCertificate implements AsyncDisposable {
   #listNames(ca: CertificateAuthority): readonly string[] {
     const { names, machineName, log } = this.#options
     if (machineName === undefined || names.includes(machineName)) return names
-    if (isPermitted(machineName, ca.permitted)) return [...names, machineName]
+    if (isNamePermittedByCa(machineName, ca.permitted)) return [...names, machineName]
     if (!this.#hasLoggedMachineName) {
       const message = `the TLS certificate leaves out this machine's name ${machineName}, for which the private CA is not allowed to sign; if clients use it, add it to listen.tls.names`
       log.info({ machineName }, message)

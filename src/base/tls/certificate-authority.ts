@@ -1,8 +1,15 @@
 import { createPrivateKey, KeyObject, X509Certificate } from 'node:crypto'
 import type * as x509 from '@peculiar/x509'
-import { loadAsn1, NAME_CONSTRAINTS, readPermittedNames } from './certificate-extensions.ts'
-import { type PermittedNames, permitNames } from './certificate-names.ts'
-import { DAY_MS, exportKeyPem, generateKeys, importSigningKey, issuingParameters, loadX509 } from './x509-library.ts'
+import { loadAsn1Library, NAME_CONSTRAINTS_OID, readCaNameConstraints } from './certificate-extensions.ts'
+import { buildCaNameConstraints, type CaNameConstraints } from './certificate-names.ts'
+import {
+  createCertificateParameters,
+  DAY_MS,
+  exportKeyPem,
+  generateEcdsaKeyPair,
+  importEcdsaSigningKey,
+  loadX509Library,
+} from './x509-library.ts'
 
 const LIFETIME_MS = 3650 * DAY_MS
 
@@ -11,7 +18,7 @@ export interface CertificateAuthority {
   readonly certificate: X509Certificate
   readonly signingKey: KeyObject
   /** Undefined if the CA may sign for every name. */
-  readonly permitted: PermittedNames | undefined
+  readonly permitted: CaNameConstraints | undefined
 }
 
 /**
@@ -25,14 +32,14 @@ export async function createCertificateAuthority(
   now: Date,
   previous?: CertificateAuthority,
 ): Promise<{ authority: CertificateAuthority; keyPem: string }> {
-  const { BasicConstraintsExtension, KeyUsageFlags, KeyUsagesExtension, ...library } = await loadX509()
+  const { BasicConstraintsExtension, KeyUsageFlags, KeyUsagesExtension, ...library } = await loadX509Library()
   const earlier = previous && new library.X509Certificate(previous.certificate.raw)
   const keys =
     previous === undefined || earlier === undefined
-      ? await generateKeys()
-      : { privateKey: await importSigningKey(previous.signingKey), publicKey: await earlier.publicKey.export() }
-  const permitted = permitNames(names, previous?.permitted)
-  const parameters = issuingParameters(now, new Date(now.getTime() + LIFETIME_MS))
+      ? await generateEcdsaKeyPair()
+      : { privateKey: await importEcdsaSigningKey(previous.signingKey), publicKey: await earlier.publicKey.export() }
+  const permitted = buildCaNameConstraints(names, previous?.permitted)
+  const parameters = createCertificateParameters(now, new Date(now.getTime() + LIFETIME_MS))
   const certificate = await library.X509CertificateGenerator.createSelfSigned({
     ...parameters,
     // Each CA has a unique name, so that clients that trust both the old and the new CA can distinguish them.
@@ -62,12 +69,12 @@ export async function parseCertificateAuthority(keyPem: string, pem: string): Pr
   const signingKey = createPrivateKey(keyPem)
   const certificate = new X509Certificate(pem)
   if (!certificate.checkPrivateKey(signingKey)) throw new Error('the key does not belong to the certificate')
-  return { certificate, signingKey, permitted: await readPermittedNames(certificate) }
+  return { certificate, signingKey, permitted: await readCaNameConstraints(certificate) }
 }
 
-async function createNameConstraints({ domains, networks }: PermittedNames): Promise<x509.Extension> {
-  const { Extension } = await loadX509()
-  const { AsnConvert, asn1X509 } = await loadAsn1()
+async function createNameConstraints({ domains, networks }: CaNameConstraints): Promise<x509.Extension> {
+  const { Extension } = await loadX509Library()
+  const { AsnConvert, asn1X509 } = await loadAsn1Library()
   const { GeneralName, GeneralSubtree, GeneralSubtrees, NameConstraints } = asn1X509
   const bases = [
     ...domains.map((dNSName) => new GeneralName({ dNSName })),
@@ -75,5 +82,5 @@ async function createNameConstraints({ domains, networks }: PermittedNames): Pro
     ...networks.map((iPAddress) => new GeneralName({ iPAddress })),
   ]
   const permittedSubtrees = new GeneralSubtrees(bases.map((base) => new GeneralSubtree({ base })))
-  return new Extension(NAME_CONSTRAINTS, true, AsnConvert.serialize(new NameConstraints({ permittedSubtrees })))
+  return new Extension(NAME_CONSTRAINTS_OID, true, AsnConvert.serialize(new NameConstraints({ permittedSubtrees })))
 }

@@ -1,14 +1,14 @@
 import { X509Certificate } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import type { CertificateAuthority } from './certificate-authority.ts'
-import { canonicalName, isExternalAddress, isPermitted } from './certificate-names.ts'
-import { type KeyPair, RENEWAL_MS } from './server-certificate.ts'
+import { isNamePermittedByCa, isNonLoopbackIp, normalizeCertificateName } from './certificate-names.ts'
+import { CERTIFICATE_RENEWAL_WINDOW_MS, type CertificateKeyPair } from './server-certificate.ts'
 
 /** Java accepts a chain of ten certificates, and GnuTLS of sixteen. */
 const MAX_EDITIONS_IN_CHAIN = 9
 
 /** The names of one server certificate. */
-export interface NameGroup {
+export interface CertificateNameGroup {
   readonly names: readonly string[]
   /** Editions of the CA, as PEM. No handshake needs them, but `--ca-fingerprint` finds an earlier one only here. */
   readonly chain: string
@@ -20,11 +20,14 @@ export interface NameGroup {
  * The names that each edition of the CA permits, oldest first and without duplicates. One certificate cannot serve all
  * clients, because a client rejects it if any name is outside the constraints of the edition that it trusts.
  */
-export function groupNames(editions: readonly CertificateAuthority[], names: readonly string[]): NameGroup[] {
-  const groups: NameGroup[] = []
+export function groupNamesByCaCertificate(
+  editions: readonly CertificateAuthority[],
+  names: readonly string[],
+): CertificateNameGroup[] {
+  const groups: CertificateNameGroup[] = []
   for (const index of editions.keys()) {
     const later = editions.slice(index)
-    const own = names.filter((name) => later.every(({ permitted }) => isPermitted(name, permitted)))
+    const own = names.filter((name) => later.every(({ permitted }) => isNamePermittedByCa(name, permitted)))
     if (own.length <= (groups.at(-1)?.names.length ?? 0)) continue
     const sent = editions.length > 1 ? later.slice(0, MAX_EDITIONS_IN_CHAIN) : []
     const chain = sent.map(({ certificate }) => certificate).join('')
@@ -34,19 +37,19 @@ export function groupNames(editions: readonly CertificateAuthority[], names: rea
 }
 
 /** Warnings for the operator about clients that will not be able to connect. */
-export function listClientWarnings(
+export function listCertificateWarnings(
   editions: readonly CertificateAuthority[],
-  groups: readonly NameGroup[],
+  groups: readonly CertificateNameGroup[],
   now: Date,
 ): string[] {
   const warnings = editions
     .map(({ certificate }) => certificate.validToDate)
-    .filter((end) => end > now && end.getTime() - now.getTime() < RENEWAL_MS)
+    .filter((end) => end > now && end.getTime() - now.getTime() < CERTIFICATE_RENEWAL_WINDOW_MS)
     .map(
       (end) =>
         `an earlier CA certificate expires on ${end.toISOString()}; give the current ca.pem to every client before then`,
     )
-  const addresses = groups.map(({ names }) => names.filter(isExternalAddress))
+  const addresses = groups.map(({ names }) => names.filter(isNonLoopbackIp))
   const older = addresses.find((each) => each.length > 0) ?? []
   const newer = addresses.at(-1)?.filter((address) => !older.includes(address)) ?? []
   if (newer.length === 0) return warnings
@@ -62,7 +65,7 @@ export class ServedCertificate {
   readonly names: readonly string[]
   #context: SecureContext | undefined
 
-  constructor({ certificate, key }: KeyPair, chain: string, names: readonly string[]) {
+  constructor({ certificate, key }: CertificateKeyPair, chain: string, names: readonly string[]) {
     // A stored certificate has its earlier chain after it.
     this.options = { cert: `${new X509Certificate(certificate)}${chain}`, key, minVersion: 'TLSv1.2' }
     this.names = names
@@ -84,12 +87,12 @@ export class ServedCertificate {
  * For a client that sends no SNI name: the oldest certificate for the connection's local address. Behind NAT, that is
  * not the address that the client used, so the fallback is the oldest certificate with any external address.
  */
-export function chooseByAddress(all: readonly ServedCertificate[], localAddress = ''): ServedCertificate {
+export function chooseCertificateByAddress(all: readonly ServedCertificate[], localAddress = ''): ServedCertificate {
   const [first] = all
   if (first === undefined) throw new Error('there is no certificate')
   if (all.length === 1) return first
-  const address = canonicalName(localAddress.replace(/^::ffff:(?=\d+\.)/, ''))
+  const address = normalizeCertificateName(localAddress.replace(/^::ffff:(?=\d+\.)/, ''))
   return (
-    all.find(({ names }) => names.includes(address)) ?? all.find(({ names }) => names.some(isExternalAddress)) ?? first
+    all.find(({ names }) => names.includes(address)) ?? all.find(({ names }) => names.some(isNonLoopbackIp)) ?? first
   )
 }

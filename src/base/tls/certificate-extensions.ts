@@ -1,8 +1,8 @@
 import type { X509Certificate } from 'node:crypto'
-import type { PermittedNames } from './certificate-names.ts'
+import type { CaNameConstraints } from './certificate-names.ts'
 
 /** Object identifiers of extensions (RFC 5280, 4.2.1). */
-export const NAME_CONSTRAINTS = '2.5.29.30'
+export const NAME_CONSTRAINTS_OID = '2.5.29.30'
 const SUBJECT_ALTERNATIVE_NAME_OID = '2.5.29.17'
 
 /**
@@ -14,9 +14,9 @@ const SUBJECT_ALTERNATIVE_NAME_OID = '2.5.29.17'
  * The names that a CA may sign for, or undefined if it is unconstrained.
  * @throws Error of the ASN.1 library
  */
-export async function readPermittedNames(certificate: X509Certificate): Promise<PermittedNames | undefined> {
-  const { AsnConvert, asn1X509 } = await loadAsn1()
-  const extension = await findExtension(certificate, NAME_CONSTRAINTS)
+export async function readCaNameConstraints(certificate: X509Certificate): Promise<CaNameConstraints | undefined> {
+  const { AsnConvert, asn1X509 } = await loadAsn1Library()
+  const extension = await findExtension(certificate, NAME_CONSTRAINTS_OID)
   if (extension === undefined) return undefined
   const { permittedSubtrees = [] } = AsnConvert.parse(extension, asn1X509.NameConstraints)
   const bases = [...permittedSubtrees].map(({ base }) => base)
@@ -27,8 +27,8 @@ export async function readPermittedNames(certificate: X509Certificate): Promise<
 }
 
 /** The DNS names and IP addresses of a certificate, as written in it. @throws Error of the ASN.1 library */
-export async function readAlternativeNames(certificate: X509Certificate): Promise<string[]> {
-  const { AsnConvert, asn1X509 } = await loadAsn1()
+export async function readSubjectAltNames(certificate: X509Certificate): Promise<string[]> {
+  const { AsnConvert, asn1X509 } = await loadAsn1Library()
   const extension = await findExtension(certificate, SUBJECT_ALTERNATIVE_NAME_OID)
   if (extension === undefined) return []
   const names = AsnConvert.parse(extension, asn1X509.SubjectAlternativeName)
@@ -36,12 +36,12 @@ export async function readAlternativeNames(certificate: X509Certificate): Promis
 }
 
 async function findExtension(certificate: X509Certificate, id: string) {
-  const { AsnConvert, asn1X509 } = await loadAsn1()
+  const { AsnConvert, asn1X509 } = await loadAsn1Library()
   const { extensions = [] } = AsnConvert.parse(certificate.raw, asn1X509.Certificate).tbsCertificate
   return [...extensions].find(({ extnID }) => extnID === id)?.extnValue.buffer
 }
 
-export async function loadAsn1() {
+export async function loadAsn1Library() {
   const { AsnConvert } = await import('@peculiar/asn1-schema')
   return { AsnConvert, asn1X509: await import('@peculiar/asn1-x509') }
 }

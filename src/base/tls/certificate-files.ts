@@ -1,12 +1,12 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import tls from 'node:tls'
-import { attempt, MirrorError } from '../errors.ts'
+import { MirrorError, tryOrUndefined } from '../errors.ts'
 import { describeErrno } from '../files/storage-error.ts'
 import type { Log } from '../log.ts'
 
 /** The operator's own certificate, as PEM files. */
-export interface CertificateFilesOptions {
+export interface CertificateFileWatcherOptions {
   /** The chain, the server's certificate first. */
   readonly certFile: string
   /** Its key, without a password. */
@@ -31,8 +31,8 @@ type Snapshot = { readonly fingerprint: string } & ({ readonly content: Content 
  * with the swapped symbolic links of Kubernetes. While certificate and key do not match, for example because only one
  * has been written yet, the old pair stays in use.
  */
-export class CertificateFiles implements AsyncDisposable {
-  readonly #options: CertificateFilesOptions
+export class CertificateFileWatcher implements AsyncDisposable {
+  readonly #options: CertificateFileWatcherOptions
   readonly #listeners: (() => void)[] = []
   #content: Content
   #fingerprint: string
@@ -40,18 +40,18 @@ export class CertificateFiles implements AsyncDisposable {
   #timer: NodeJS.Timeout | undefined
   #poll: Promise<void> | undefined
 
-  private constructor(options: CertificateFilesOptions, content: Content, fingerprint: string) {
+  private constructor(options: CertificateFileWatcherOptions, content: Content, fingerprint: string) {
     this.#options = options
     this.#content = content
     this.#fingerprint = fingerprint
   }
 
   /** Reads the files; the caller disposes. @throws MirrorError `CONFIGURATION` if they cannot be used */
-  static async open(options: CertificateFilesOptions): Promise<CertificateFiles> {
+  static async open(options: CertificateFileWatcherOptions): Promise<CertificateFileWatcher> {
     const snapshot = await readSnapshot(options)
     if ('problem' in snapshot)
       throw new MirrorError('CONFIGURATION', `listen.tls: ${snapshot.problem}`, { key: 'listen.tls' })
-    const opened = new CertificateFiles(options, snapshot.content, snapshot.fingerprint)
+    const opened = new CertificateFileWatcher(options, snapshot.content, snapshot.fingerprint)
     opened.#warnOfExpiry()
     opened.#timer = setInterval(() => opened.#pollAgain(), options.pollIntervalMs).unref()
     return opened
@@ -122,7 +122,7 @@ export class CertificateFiles implements AsyncDisposable {
   }
 }
 
-async function readSnapshot({ certFile, keyFile, clientCaFile }: CertificateFilesOptions): Promise<Snapshot> {
+async function readSnapshot({ certFile, keyFile, clientCaFile }: CertificateFileWatcherOptions): Promise<Snapshot> {
   const cert = await readText(certFile)
   const key = await readText(keyFile)
   const ca = clientCaFile === undefined ? { text: undefined } : await readText(clientCaFile)
@@ -144,14 +144,14 @@ async function readText(file: string): Promise<ReadResult> {
 }
 
 function findPairProblem({ cert, key }: Content, files: { certFile: string; keyFile: string }): string | undefined {
-  const leaf = attempt(() => new X509Certificate(cert))
+  const leaf = tryOrUndefined(() => new X509Certificate(cert))
   if (leaf === undefined) return `${files.certFile} is not a certificate in PEM`
-  const privateKey = attempt(() => createPrivateKey(key))
+  const privateKey = tryOrUndefined(() => createPrivateKey(key))
   if (privateKey === undefined) return `${files.keyFile} is not a private key in PEM, or it has a password`
   if (!leaf.checkPrivateKey(privateKey)) {
     return `${files.keyFile} does not belong to the first certificate of ${files.certFile}`
   }
-  const context = attempt(() => tls.createSecureContext({ cert, key, minVersion: 'TLSv1.2' }))
+  const context = tryOrUndefined(() => tls.createSecureContext({ cert, key, minVersion: 'TLSv1.2' }))
   return context === undefined ? `${files.certFile} and ${files.keyFile} cannot be used for TLS` : undefined
 }
 
@@ -159,6 +159,7 @@ function findPairProblem({ cert, key }: Content, files: { certFile: string; keyF
 function findClientCaProblem(ca: string | undefined, file: string): string | undefined {
   if (ca === undefined) return undefined
   const blocks = ca.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []
-  const isValid = blocks.length > 0 && blocks.every((block) => attempt(() => new X509Certificate(block)) !== undefined)
+  const isValid =
+    blocks.length > 0 && blocks.every((block) => tryOrUndefined(() => new X509Certificate(block)) !== undefined)
   return isValid ? undefined : `${file} is not a list of certificates in PEM`
 }

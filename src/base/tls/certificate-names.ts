@@ -2,7 +2,7 @@ import { isIP } from 'node:net'
 import ipaddr from 'ipaddr.js'
 
 /** Where the names of the automatic certificate come from. */
-export interface NameSources {
+export interface CertificateNameSources {
   /** The address or name that the server listens on. A wildcard address is ignored. */
   readonly listenHost: string
   readonly publicUrl?: string
@@ -11,7 +11,7 @@ export interface NameSources {
 }
 
 /** What a certificate authority may sign for (RFC 5280, 4.2.1.10). */
-export interface PermittedNames {
+export interface CaNameConstraints {
   /** Each permits itself and everything below it. */
   readonly domains: readonly string[]
   /** CIDR. */
@@ -21,10 +21,14 @@ export interface PermittedNames {
 const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1']
 
 /** The names that the certificate must have: the loopback names and all configured ones. */
-export function listConfiguredNames({ listenHost, publicUrl, names }: NameSources): readonly string[] {
+export function listRequiredCertificateNames({
+  listenHost,
+  publicUrl,
+  names,
+}: CertificateNameSources): readonly string[] {
   const publicHost = publicUrl === undefined ? undefined : URL.parse(publicUrl)?.hostname
-  const given = [listenHost, publicHost, ...names].filter((name) => name !== undefined && !isEveryAddress(name))
-  return [...new Set([...LOOPBACK_NAMES, ...given].map((name) => canonicalName(name ?? '')))]
+  const given = [listenHost, publicHost, ...names].filter((name) => name !== undefined && !isWildcardAddress(name))
+  return [...new Set([...LOOPBACK_NAMES, ...given].map((name) => normalizeCertificateName(name ?? '')))]
 }
 
 /** The machine's name as a certificate may carry it; undefined if it is no DNS name. */
@@ -37,8 +41,8 @@ export function parseMachineName(text: string): string | undefined {
 }
 
 /** The subtrees that permit these names and the `inherited` ones, and as little else as the format allows. */
-export function permitNames(names: readonly string[], inherited?: PermittedNames): PermittedNames {
-  const added = inherited === undefined ? names : names.filter((name) => !isPermitted(name, inherited))
+export function buildCaNameConstraints(names: readonly string[], inherited?: CaNameConstraints): CaNameConstraints {
+  const added = inherited === undefined ? names : names.filter((name) => !isNamePermittedByCa(name, inherited))
   const domains = added.filter((name) => isIP(name) === 0).map((name) => name.replace(/^\*\./, ''))
   const networks = added.filter((name) => isIP(name) !== 0).map((name) => `${name}/${isIP(name) === 4 ? 32 : 128}`)
   return {
@@ -48,7 +52,7 @@ export function permitNames(names: readonly string[], inherited?: PermittedNames
 }
 
 /** A CA without name constraints may sign for every name. */
-export function isPermitted(name: string, permitted: PermittedNames | undefined): boolean {
+export function isNamePermittedByCa(name: string, permitted: CaNameConstraints | undefined): boolean {
   if (permitted === undefined) return true
   if (isIP(name) === 0) return permitted.domains.some((domain) => name === domain || name.endsWith(`.${domain}`))
   const address = ipaddr.parse(name)
@@ -59,18 +63,18 @@ export function isPermitted(name: string, permitted: PermittedNames | undefined)
 }
 
 /** Names become lowercase. IP addresses get the form of RFC 5952, without a zone. */
-export function canonicalName(text: string): string {
+export function normalizeCertificateName(text: string): string {
   const bare = text.replace(/^\[(.*)\]$/, '$1').replace(/%.*$/, '')
   return isIP(bare) === 0 ? bare.toLowerCase().replace(/\.$/, '') : ipaddr.parse(bare).toString()
 }
 
 /** True for an IP address that other machines can use. */
-export function isExternalAddress(name: string): boolean {
+export function isNonLoopbackIp(name: string): boolean {
   return isIP(name) !== 0 && !LOOPBACK_NAMES.includes(name)
 }
 
 /** True for an address that means all addresses of a machine, such as `0.0.0.0`. */
-export function isEveryAddress(name: string): boolean {
-  const canonical = canonicalName(name)
+export function isWildcardAddress(name: string): boolean {
+  const canonical = normalizeCertificateName(name)
   return canonical === '' || canonical === '0.0.0.0' || canonical === '::'
 }

@@ -2,17 +2,24 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import type { Extension } from '@peculiar/x509'
 import type { CertificateAuthority } from './certificate-authority.ts'
-import { loadAsn1, readAlternativeNames } from './certificate-extensions.ts'
-import { canonicalName } from './certificate-names.ts'
-import { DAY_MS, exportKeyPem, generateKeys, importSigningKey, issuingParameters, loadX509 } from './x509-library.ts'
+import { loadAsn1Library, readSubjectAltNames } from './certificate-extensions.ts'
+import { normalizeCertificateName } from './certificate-names.ts'
+import {
+  createCertificateParameters,
+  DAY_MS,
+  exportKeyPem,
+  generateEcdsaKeyPair,
+  importEcdsaSigningKey,
+  loadX509Library,
+} from './x509-library.ts'
 
 /** The longest lifetime that browsers accept. */
 const LIFETIME_MS = 397 * DAY_MS
 /** A certificate is replaced when less than this is left. */
-export const RENEWAL_MS = 30 * DAY_MS
+export const CERTIFICATE_RENEWAL_WINDOW_MS = 30 * DAY_MS
 
 /** A certificate and its key, both PEM. */
-export interface KeyPair {
+export interface CertificateKeyPair {
   readonly certificate: string
   readonly key: string
 }
@@ -27,15 +34,15 @@ export async function issueServerCertificate(
   names: readonly string[],
   now: Date,
   { namesEdition = false } = {},
-): Promise<KeyPair> {
-  const library = await loadX509()
-  const keys = await generateKeys()
-  const signingKey = await importSigningKey(authority.signingKey)
+): Promise<CertificateKeyPair> {
+  const library = await loadX509Library()
+  const keys = await generateEcdsaKeyPair()
+  const signingKey = await importEcdsaSigningKey(authority.signingKey)
   const issuer = new library.X509Certificate(authority.certificate.raw)
   const end = Math.min(now.getTime() + LIFETIME_MS, issuer.notAfter.getTime())
   const keyIdentifier = await library.AuthorityKeyIdentifierExtension.create(issuer, false)
   const certificate = await library.X509CertificateGenerator.create({
-    ...issuingParameters(now, new Date(end)),
+    ...createCertificateParameters(now, new Date(end)),
     // Not a host name: clients only look at the alternative names.
     subject: 'CN=Terramirror server',
     issuer: issuer.subject,
@@ -56,20 +63,20 @@ export async function issueServerCertificate(
 }
 
 async function identifyEdition({ type, value }: Extension, { certificate }: CertificateAuthority): Promise<Extension> {
-  const { AsnConvert, asn1X509 } = await loadAsn1()
+  const { AsnConvert, asn1X509 } = await loadAsn1Library()
   const { issuer, serialNumber } = AsnConvert.parse(certificate.raw, asn1X509.Certificate).tbsCertificate
   const identifier = AsnConvert.parse(value, asn1X509.AuthorityKeyIdentifier)
   identifier.authorityCertIssuer = [new asn1X509.GeneralName({ directoryName: issuer })]
   identifier.authorityCertSerialNumber = serialNumber
-  return new (await loadX509()).Extension(type, false, AsnConvert.serialize(identifier))
+  return new (await loadX509Library()).Extension(type, false, AsnConvert.serialize(identifier))
 }
 
 /** A self-signed certificate for one IP address. It is not a CA, so trusting it trusts only that server. */
-export async function createSelfSignedCertificate(address: string, now: Date): Promise<KeyPair> {
-  const library = await loadX509()
-  const keys = await generateKeys()
+export async function createSelfSignedCertificate(address: string, now: Date): Promise<CertificateKeyPair> {
+  const library = await loadX509Library()
+  const keys = await generateEcdsaKeyPair()
   const certificate = await library.X509CertificateGenerator.createSelfSigned({
-    ...issuingParameters(now, new Date(now.getTime() + LIFETIME_MS)),
+    ...createCertificateParameters(now, new Date(now.getTime() + LIFETIME_MS)),
     name: 'CN=Terramirror exec',
     keys,
     extensions: [
@@ -80,16 +87,16 @@ export async function createSelfSignedCertificate(address: string, now: Date): P
   return { certificate: `${certificate.toString('pem')}\n`, key: await exportKeyPem(keys.privateKey) }
 }
 
-export interface Requirements {
+export interface CertificateRequirements {
   readonly authority: CertificateAuthority
   readonly names: readonly string[]
   readonly now: Date
 }
 
 /** Why a new server certificate is needed, for the log; undefined if the present one stays in use. */
-export async function findRenewalReason(
-  existing: Record<keyof KeyPair, string | undefined>,
-  required: Requirements,
+export async function findCertificateRenewalReason(
+  existing: Record<keyof CertificateKeyPair, string | undefined>,
+  required: CertificateRequirements,
 ): Promise<string | undefined> {
   if (existing.certificate === undefined || existing.key === undefined) return 'there is none'
   try {
@@ -102,14 +109,15 @@ export async function findRenewalReason(
 async function findUnmetRequirement(
   certificate: X509Certificate,
   key: string,
-  { authority, names, now }: Requirements,
+  { authority, names, now }: CertificateRequirements,
 ): Promise<string | undefined> {
   const { certificate: issuer } = authority
   if (!certificate.checkPrivateKey(createPrivateKey(key))) return 'its key does not belong to it'
   if (!certificate.checkIssued(issuer) || !certificate.verify(issuer.publicKey)) return 'the CA is new'
   if (Date.parse(certificate.validFrom) > now.getTime()) return 'the old one is not valid yet'
-  if (Date.parse(certificate.validTo) - now.getTime() < RENEWAL_MS) return 'the old one is about to expire'
-  const existing = (await readAlternativeNames(certificate)).map(canonicalName).sort()
+  if (Date.parse(certificate.validTo) - now.getTime() < CERTIFICATE_RENEWAL_WINDOW_MS)
+    return 'the old one is about to expire'
+  const existing = (await readSubjectAltNames(certificate)).map(normalizeCertificateName).sort()
   if (existing.join() !== [...names].sort().join()) return 'the names have changed'
   return undefined
 }

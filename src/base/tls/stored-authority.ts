@@ -1,5 +1,5 @@
-import { MirrorError, messageOf } from '../errors.ts'
-import type { AtomicFolder } from '../files/atomic-folder.ts'
+import { getErrorMessage, MirrorError } from '../errors.ts'
+import type { AtomicWriteDirectory } from '../files/atomic-folder.ts'
 import type { Log } from '../log.ts'
 import { parseCertificates } from '../net/ca-certificates.ts'
 import {
@@ -7,26 +7,26 @@ import {
   createCertificateAuthority,
   parseCertificateAuthority,
 } from './certificate-authority.ts'
-import { isPermitted } from './certificate-names.ts'
-import { RENEWAL_MS } from './server-certificate.ts'
+import { isNamePermittedByCa } from './certificate-names.ts'
+import { CERTIFICATE_RENEWAL_WINDOW_MS } from './server-certificate.ts'
 
 /** A copy of the current certificate. */
-export const AUTHORITY = 'ca.pem'
+export const CA_CERTIFICATE_FILE = 'ca.pem'
 /** The key, then its certificates. The newest comes first, because older releases read only one. */
 const CA_KEY_FILE = 'ca-key.pem'
 /** For a configuration that has another name or address at every start. */
 const MAX_EDITIONS = 50
 
 interface StoredCaOptions {
-  readonly directory: AtomicFolder
-  readonly trustDirectory: AtomicFolder
+  readonly directory: AtomicWriteDirectory
+  readonly trustDirectory: AtomicWriteDirectory
   readonly names: readonly string[]
   readonly machineName: string | undefined
   readonly log: Log
 }
 
 /** The editions of one CA: certificates with the same subject and key, but different names or validity. */
-export interface Editions {
+export interface CaCertificateHistory {
   /** The oldest first. Clients may trust any of them. */
   readonly all: readonly CertificateAuthority[]
   /** The one to give to clients: the newest that is valid now, for all configured names. */
@@ -38,12 +38,12 @@ export interface Editions {
  * destroys nothing, because the key and the earlier certificates are kept.
  * @throws MirrorError `CONFIGURATION` if its files are damaged, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function ensureAuthority(options: StoredCaOptions, now: Date): Promise<Editions> {
+export async function ensurePrivateCa(options: StoredCaOptions, now: Date): Promise<CaCertificateHistory> {
   const { directory, names } = options
   const all = await readEditions(directory)
   const current = all.findLast((each) => findReissueReason(each, names, now) === undefined)
   const editions = current === undefined ? await addEdition(options, all, now) : { all, current }
-  await directory.write(AUTHORITY, editions.current.certificate.toString(), 0o644)
+  await directory.write(CA_CERTIFICATE_FILE, editions.current.certificate.toString(), 0o644)
   return editions
 }
 
@@ -52,8 +52,9 @@ function findReissueReason({ certificate, permitted }: CertificateAuthority, nam
   const { validFromDate: from, validToDate: to } = certificate
   const clock = `the clock says ${now.toISOString()}`
   if (from > now) return `is not valid before ${from.toISOString()}, and ${clock}`
-  if (to.getTime() - now.getTime() < RENEWAL_MS) return `is valid only until ${to.toISOString()}, and ${clock}`
-  const notPermitted = names.filter((name) => !isPermitted(name, permitted))
+  if (to.getTime() - now.getTime() < CERTIFICATE_RENEWAL_WINDOW_MS)
+    return `is valid only until ${to.toISOString()}, and ${clock}`
+  const notPermitted = names.filter((name) => !isNamePermittedByCa(name, permitted))
   return notPermitted.length === 0 ? undefined : `is not allowed to sign for ${notPermitted.join(', ')}`
 }
 
@@ -61,7 +62,7 @@ async function addEdition(
   { directory, trustDirectory, names, machineName, log }: StoredCaOptions,
   earlier: readonly CertificateAuthority[],
   now: Date,
-): Promise<Editions> {
+): Promise<CaCertificateHistory> {
   const previous = earlier.at(-1)
   const permitted = machineName === undefined ? names : [...new Set([...names, machineName])]
   const { authority, keyPem } = await createCertificateAuthority(permitted, now, previous)
@@ -69,7 +70,7 @@ async function addEdition(
   const kept = earlier.length < MAX_EDITIONS ? earlier : earlier.toSpliced(1, 1)
   const keptPem = kept.map(({ certificate }) => certificate).toReversed()
   await directory.write(CA_KEY_FILE, keyPem + keptPem.join(''), 0o600)
-  const caFile = trustDirectory.file(AUTHORITY)
+  const caFile = trustDirectory.file(CA_CERTIFICATE_FILE)
   if (previous === undefined) {
     log.info({ caFile }, `created a private certificate authority; clients must trust ${caFile}`)
   } else {
@@ -85,9 +86,9 @@ async function addEdition(
 }
 
 /** Empty if there is no CA yet. */
-async function readEditions(directory: AtomicFolder): Promise<CertificateAuthority[]> {
+async function readEditions(directory: AtomicWriteDirectory): Promise<CertificateAuthority[]> {
   const keyPem = await directory.read(CA_KEY_FILE)
-  const copyPem = await directory.read(AUTHORITY)
+  const copyPem = await directory.read(CA_CERTIFICATE_FILE)
   if (keyPem === undefined && copyPem === undefined) return []
   try {
     if (keyPem === undefined) throw new Error('the file is missing')
@@ -102,8 +103,8 @@ async function readEditions(directory: AtomicFolder): Promise<CertificateAuthori
     ]
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    const reason = messageOf(error)
-    const message = `${directory.file(CA_KEY_FILE)}: the private certificate authority cannot be used (${reason}). Restore ${CA_KEY_FILE} and ${AUTHORITY} from a backup, or delete both to create a new CA, which every client must then trust`
+    const reason = getErrorMessage(error)
+    const message = `${directory.file(CA_KEY_FILE)}: the private certificate authority cannot be used (${reason}). Restore ${CA_KEY_FILE} and ${CA_CERTIFICATE_FILE} from a backup, or delete both to create a new CA, which every client must then trust`
     throw new MirrorError('CONFIGURATION', message, { key: 'listen.tls' }, error)
   }
 }

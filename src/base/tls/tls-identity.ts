@@ -1,11 +1,11 @@
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import type { SecureContext, SecureContextOptions } from 'node:tls'
-import { AtomicFolder } from '../files/atomic-folder.ts'
+import { AtomicWriteDirectory } from '../files/atomic-folder.ts'
 import type { Log } from '../log.ts'
 import { AutomaticCertificate } from './automatic-certificate.ts'
-import { CertificateFiles } from './certificate-files.ts'
-import { listConfiguredNames, parseMachineName } from './certificate-names.ts'
+import { CertificateFileWatcher } from './certificate-files.ts'
+import { listRequiredCertificateNames, parseMachineName } from './certificate-names.ts'
 
 const DAILY_MS = 86_400_000
 const POLL_MS = 2000
@@ -60,7 +60,7 @@ export interface TlsIdentity extends AsyncDisposable {
 }
 
 /** The directory in which every user of the machine finds `ca.pem` and `ca-bundle.pem`, for clients to trust. */
-export function trustDirectoryOf({ dataDir }: { readonly dataDir: string }): string {
+export function getTrustDirectory({ dataDir }: { readonly dataDir: string }): string {
   return join(dataDir, 'trust')
 }
 
@@ -72,13 +72,16 @@ export async function openTlsIdentity(options: TlsIdentityOptions): Promise<TlsI
   const { tls, log } = options
   if (tls === 'off') return undefined
   if (typeof tls === 'object' && 'certFile' in tls) {
-    return CertificateFiles.open({ ...tls, log, pollIntervalMs: options.pollIntervalMs ?? POLL_MS })
+    return CertificateFileWatcher.open({ ...tls, log, pollIntervalMs: options.pollIntervalMs ?? POLL_MS })
   }
   const names = tls === 'auto' ? [] : tls.names
   return AutomaticCertificate.open({
-    directory: new AtomicFolder(join(options.stateDir, 'tls'), { mode: 0o700, content: 'the TLS keys are' }),
-    trustDirectory: new AtomicFolder(trustDirectoryOf(options), { mode: 0o755, content: 'what clients must trust is' }),
-    names: listConfiguredNames({ ...options, names }),
+    directory: new AtomicWriteDirectory(join(options.stateDir, 'tls'), { mode: 0o700, content: 'the TLS keys are' }),
+    trustDirectory: new AtomicWriteDirectory(getTrustDirectory(options), {
+      mode: 0o755,
+      content: 'what clients must trust is',
+    }),
+    names: listRequiredCertificateNames({ ...options, names }),
     machineName: parseMachineName(options.machineName ?? hostname()),
     log,
     now: options.now ?? (() => new Date()),

@@ -2,12 +2,12 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { unlessMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { findCacheDirectory, findConfigDirectory } from '../user-directories.ts'
 
 /** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */
-export const EXIT_IN_USE = 75
+export const EXIT_DATA_DIRECTORY_IN_USE = 75
 
 /** The state file of a background process, readable only by its user. The process exits when the file is gone. */
 const localMirrorStateSchema = z.object({
@@ -21,16 +21,16 @@ const localMirrorStateSchema = z.object({
   /** The `id` of its `LocalMirrorSettings`. */
   settings: z.string(),
 })
-export type LocalMirror = z.infer<typeof localMirrorStateSchema>
+export type LocalMirrorState = z.infer<typeof localMirrorStateSchema>
 
 /**
  * The files of one background process. The main instance is in the cache directory itself. While that one is in use, a
  * command with other settings gets an extra instance, whose items are merged into the next instance that starts.
  */
-export type Instance = ReturnType<typeof findInstance>
+export type LocalMirrorInstance = ReturnType<typeof getLocalMirrorInstance>
 
 /** Without a name, the main instance. */
-export function findInstance(name?: string) {
+export function getLocalMirrorInstance(name?: string) {
   const home = name === undefined ? findCacheDirectory() : join(findCacheDirectory(), 'extra', name)
   return {
     name,
@@ -44,13 +44,16 @@ export function findInstance(name?: string) {
 }
 
 /** All instances, running or not, with the main one first. @throws plain system errors */
-export async function listInstances(): Promise<[Instance, ...Instance[]]> {
-  const entries = await unlessMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
-  return [findInstance(), ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => findInstance(name))]
+export async function listLocalMirrorInstances(): Promise<[LocalMirrorInstance, ...LocalMirrorInstance[]]> {
+  const entries = await fallbackIfMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
+  return [
+    getLocalMirrorInstance(),
+    ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getLocalMirrorInstance(name)),
+  ]
 }
 
 /** The process may have ended since it wrote the state file. */
-export async function readLocalMirror({ state }: Instance): Promise<LocalMirror | undefined> {
+export async function readLocalMirrorState({ state }: LocalMirrorInstance): Promise<LocalMirrorState | undefined> {
   return localMirrorStateSchema.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
 }
 

@@ -3,10 +3,10 @@ import { constants, existsSync } from 'node:fs'
 import { cp, link, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { unlessMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { FORMAT } from '../../server/store/disk/data-directory.ts'
-import { GROUP_MODES, PRIVATE_MODES } from '../../server/store/disk/durable-directories.ts'
+import { DATA_DIRECTORY_FORMAT } from '../../server/store/disk/data-directory.ts'
+import { GROUP_READABLE_MODES, OWNER_ONLY_MODES } from '../../server/store/disk/durable-directories.ts'
 
 /**
  * A mirror replaces its files instead of modifying them. So two data directories can share them as hard links, and a
@@ -30,12 +30,16 @@ interface Merge {
  */
 export async function mergeDataDirectory(from: string, to: string): Promise<boolean> {
   for (const directory of [from, to]) {
-    if (Number(await unlessMissing(readFile(join(directory, 'format'), 'utf8'), FORMAT)) !== FORMAT) return false
+    if (
+      Number(await fallbackIfMissing(readFile(join(directory, 'format'), 'utf8'), DATA_DIRECTORY_FORMAT)) !==
+      DATA_DIRECTORY_FORMAT
+    )
+      return false
   }
   if (!existsSync(from)) return true
   const merge = { from, to, work: join(to, 'merging') }
   await rm(join(to, 'inventory.ndjson'), { force: true })
-  await mkdir(join(to, 'state'), { recursive: true, mode: PRIVATE_MODES.directory })
+  await mkdir(join(to, 'state'), { recursive: true, mode: OWNER_ONLY_MODES.directory })
   await mkdir(merge.work, { recursive: true })
   await addFile(merge, join('state', 'signing-key.asc'))
   // Records come first, because a running mirror writes them after their blobs.
@@ -45,13 +49,16 @@ export async function mergeDataDirectory(from: string, to: string): Promise<bool
 }
 
 /** As `mergeDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins. */
-export async function adoptDataDirectory(from: string, to: string): Promise<void> {
+export async function migrateDataDirectory(from: string, to: string): Promise<void> {
   if (!(await mergeDataDirectory(from, to))) throw new Error(`${from} has the format of another version`)
-  await unlessMissing(cp(join(from, 'state', 'records'), join(to, 'state', 'records'), { recursive: true }), undefined)
+  await fallbackIfMissing(
+    cp(join(from, 'state', 'records'), join(to, 'state', 'records'), { recursive: true }),
+    undefined,
+  )
 }
 
 async function addDirectory(merge: Merge, path: string): Promise<void> {
-  const entries = await unlessMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
+  const entries = await fallbackIfMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
   const isRelease = path.startsWith('records') && entries.some(({ name }) => name === 'release.json')
   if (isRelease && !(await addRelease(merge, path))) return
   for (const entry of entries) {
@@ -66,7 +73,7 @@ async function addDirectory(merge: Merge, path: string): Promise<void> {
 async function addRelease(merge: Merge, path: string): Promise<boolean> {
   const file = join(path, 'release.json')
   const read = async (directory: string) => {
-    const text = await unlessMissing(readFile(join(directory, file)), '')
+    const text = await fallbackIfMissing(readFile(join(directory, file)), '')
     const platforms = releaseSchema.safeParse(parseJsonObject(text)).data?.platforms ?? {}
     return { platforms, count: Object.keys(platforms).length, isFrozen: existsSync(join(directory, path, 'pin.json')) }
   }
@@ -86,7 +93,7 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
   if (!existsSync(join(source, 'HEAD'))) return
   if (existsSync(join(target, 'HEAD')) && !(await isNewer(merge, join(path, 'packed-refs')))) return
   const linkOrCopyTree = async (from: string, to: string): Promise<true> => {
-    await mkdir(to, { mode: GROUP_MODES.directory })
+    await mkdir(to, { mode: GROUP_READABLE_MODES.directory })
     const entries = await readdir(from, { withFileTypes: true })
     // Refs come first, because git moves them after it has the objects.
     for (const { name } of entries.filter((entry) => entry.isFile())) await linkOrCopy(join(from, name), join(to, name))
@@ -95,17 +102,17 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
     return true
   }
   // If a file vanishes, git is changing the repository, and the copy may be incomplete.
-  if (!(await unlessMissing(linkOrCopyTree(source, copy), false))) return
-  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.directory })
-  await unlessMissing(rename(target, `${copy}.old`), undefined)
+  if (!(await fallbackIfMissing(linkOrCopyTree(source, copy), false))) return
+  await mkdir(dirname(target), { recursive: true, mode: GROUP_READABLE_MODES.directory })
+  await fallbackIfMissing(rename(target, `${copy}.old`), undefined)
   await rename(copy, target)
 }
 
 async function addFile({ from, to, work }: Merge, path: string, replaces = false): Promise<void> {
   const [target, copy] = [join(to, path), join(work, randomUUID())]
   if (!replaces && existsSync(target)) return
-  if (!(await unlessMissing(linkOrCopy(join(from, path), copy), false))) return
-  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.directory })
+  if (!(await fallbackIfMissing(linkOrCopy(join(from, path), copy), false))) return
+  await mkdir(dirname(target), { recursive: true, mode: GROUP_READABLE_MODES.directory })
   await rename(copy, target)
 }
 
@@ -115,6 +122,6 @@ async function linkOrCopy(from: string, to: string): Promise<true> {
 }
 
 async function isNewer({ from, to }: Merge, path: string): Promise<boolean> {
-  const getMtime = async (top: string) => (await unlessMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
+  const getMtime = async (top: string) => (await fallbackIfMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
   return (await getMtime(from)) > (await getMtime(to))
 }

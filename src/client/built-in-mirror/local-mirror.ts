@@ -6,20 +6,20 @@ import { access, constants, mkdir, open, readdir, readFile, rm, rmdir } from 'no
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MirrorError } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
-import { createCacheDirectory, explainCacheError } from '../cache-directory.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
+import { createCacheDirectory, toCacheDirectoryError } from '../cache-directory.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findCacheDirectory } from '../user-directories.ts'
 import {
-  EXIT_IN_USE,
-  findInstance,
-  type Instance,
-  type LocalMirror,
-  listInstances,
-  readLocalMirror,
+  EXIT_DATA_DIRECTORY_IN_USE,
+  getLocalMirrorInstance,
+  type LocalMirrorInstance,
+  type LocalMirrorState,
+  listLocalMirrorInstances,
+  readLocalMirrorState,
 } from './local-files.ts'
-import { type LocalSettings, readLocalSettings } from './local-settings.ts'
+import { type LocalMirrorSettings, readLocalMirrorSettings } from './local-settings.ts'
 
 /** A process that stops first gives its running downloads 30 seconds. */
 const WAIT_LIMIT_MS = 90_000
@@ -39,19 +39,19 @@ export async function connectToLocalMirror(registryTokens?: NodeJS.ProcessEnv): 
 }
 
 /** Commands with equal settings share one process. A process with other settings is never stopped or waited for. */
-function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMirror> {
+function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMirrorState> {
   return withCacheDirectory('did not start in time', async (signal) => {
-    const settings = await readLocalSettings(registryTokens)
-    const running = await findRunning(await listInstances(), settings)
+    const settings = await readLocalMirrorSettings(registryTokens)
+    const running = await findRunning(await listLocalMirrorInstances(), settings)
     if (running !== undefined) return running
     const startLockPath = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
     try {
       await using _startLock = await lockDirectory(startLockPath, signal)
       for (;;) {
         const mirror =
-          (await findRunning(await listInstances(), settings)) ??
+          (await findRunning(await listLocalMirrorInstances(), settings)) ??
           (await startMainIfFree(settings, signal)) ??
-          (await start(findInstance(randomBytes(4).toString('hex')), settings, signal))
+          (await start(getLocalMirrorInstance(randomBytes(4).toString('hex')), settings, signal))
         if (mirror !== undefined) return mirror
       }
     } finally {
@@ -65,20 +65,23 @@ function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMir
  * start new ones. Until this process ends, no other command stops the main instance.
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
-export function ensureMainLocalMirror(): Promise<LocalMirror> {
+export function ensureMainLocalMirror(): Promise<LocalMirrorState> {
   return withCacheDirectory('is still in use with other settings', async (signal) => {
-    const settings = await readLocalSettings()
+    const settings = await readLocalMirrorSettings()
     // Extra instances would keep serving purged items, and miss imported ones.
     process.once('exit', signalExtraInstancesToStop)
     while ((await tryLockDirectory(findControlLock())) === undefined) {
-      const running = await findRunning([findInstance()], settings)
+      const running = await findRunning([getLocalMirrorInstance()], settings)
       if (running !== undefined) return running
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
-    let mirror = (await listInstances()).length === 1 ? await findRunning([findInstance()], settings) : undefined
+    let mirror =
+      (await listLocalMirrorInstances()).length === 1
+        ? await findRunning([getLocalMirrorInstance()], settings)
+        : undefined
     while (mirror === undefined) {
       await stopAll(signal)
-      mirror = await start(findInstance(), settings, signal)
+      mirror = await start(getLocalMirrorInstance(), settings, signal)
     }
     return mirror
   })
@@ -89,18 +92,18 @@ export function ensureMainLocalMirror(): Promise<LocalMirror> {
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export async function stopLocalMirror(): Promise<void> {
-  if (!existsSync(findInstance().data) && (await listInstances()).length === 1) return
+  if (!existsSync(getLocalMirrorInstance().data) && (await listLocalMirrorInstances()).length === 1) return
   await withCacheDirectory('is still in use', async (signal) => {
     await using _control = await lockDirectory(findControlLock(), signal)
     await stopAll(signal)
   })
 }
 
-function toEndpoint({ url, ca, token }: LocalMirror): MirrorEndpoint {
+function toEndpoint({ url, ca, token }: LocalMirrorState): MirrorEndpoint {
   return { url: new URL(url), ca: [ca], getToken: async () => token }
 }
 
-export async function isResponding(mirror: LocalMirror): Promise<boolean> {
+export async function isLocalMirrorResponding(mirror: LocalMirrorState): Promise<boolean> {
   using connection = new MirrorConnection(toEndpoint(mirror))
   return await connection.fetch('readyz', undefined, RESPONSE_LIMIT_MS).then(
     () => true,
@@ -115,7 +118,7 @@ async function withCacheDirectory<T>(timeoutMessage: string, use: (signal: Abort
     await access(cache, constants.W_OK)
     return await use(signal)
   } catch (error) {
-    if (!signal.aborted) throw explainCacheError(error)
+    if (!signal.aborted) throw toCacheDirectoryError(error)
     const message = `the built-in mirror ${timeoutMessage}; "terramirror local status" lists its processes and their logs`
     throw new MirrorError('UPSTREAM_TIMEOUT', message, {}, error)
   }
@@ -126,26 +129,29 @@ function findControlLock(): string {
   return join(findCacheDirectory(), 'locks', 'control')
 }
 
-async function findRunning(instances: readonly Instance[], { id }: LocalSettings): Promise<LocalMirror | undefined> {
+async function findRunning(
+  instances: readonly LocalMirrorInstance[],
+  { id }: LocalMirrorSettings,
+): Promise<LocalMirrorState | undefined> {
   for (const instance of instances) {
-    const mirror = await readLocalMirror(instance)
-    if (mirror?.settings === id && (await isResponding(mirror))) return mirror
+    const mirror = await readLocalMirrorState(instance)
+    if (mirror?.settings === id && (await isLocalMirrorResponding(mirror))) return mirror
   }
   return undefined
 }
 
 async function stopAll(signal: AbortSignal): Promise<void> {
-  const { gatherItems } = await import('./local-data.ts')
-  const stop = async (instance: Instance): Promise<void> => {
+  const { mergeInstanceCaches } = await import('./local-data.ts')
+  const stop = async (instance: LocalMirrorInstance): Promise<void> => {
     // Repeated, because a process that is just starting writes its state file later.
     while (existsSync(instance.home)) {
       await rm(instance.state, { force: true })
       await using lock = await tryLockDirectory(instance.lock)
-      if (lock !== undefined && (instance.name !== undefined || (await gatherItems(instance)))) return
+      if (lock !== undefined && (instance.name !== undefined || (await mergeInstanceCaches(instance)))) return
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
   }
-  const [main, ...extra] = await listInstances()
+  const [main, ...extra] = await listLocalMirrorInstances()
   await Promise.all([...extra.map(stop), rm(main.state, { force: true })])
   await stop(main)
 }
@@ -153,21 +159,24 @@ async function stopAll(signal: AbortSignal): Promise<void> {
 function signalExtraInstancesToStop(): void {
   try {
     for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
-      rmSync(findInstance(name).state, { force: true })
+      rmSync(getLocalMirrorInstance(name).state, { force: true })
   } catch {
     // There are none.
   }
 }
 
-async function startMainIfFree(settings: LocalSettings, signal: AbortSignal): Promise<LocalMirror | undefined> {
+async function startMainIfFree(
+  settings: LocalMirrorSettings,
+  signal: AbortSignal,
+): Promise<LocalMirrorState | undefined> {
   await using control = await tryLockDirectory(findControlLock())
-  const unused = control && (await tryLockDirectory(findInstance().lock))
+  const unused = control && (await tryLockDirectory(getLocalMirrorInstance().lock))
   await unused?.[Symbol.asyncDispose]()
-  return unused && (await start(findInstance(), settings, signal))
+  return unused && (await start(getLocalMirrorInstance(), settings, signal))
 }
 
 /** Undefined if the data directory is in use after all, or if the new process was stopped immediately. */
-async function start(instance: Instance, { id, env }: LocalSettings, signal: AbortSignal) {
+async function start(instance: LocalMirrorInstance, { id, env }: LocalMirrorSettings, signal: AbortSignal) {
   const { name, home, log } = instance
   await mkdir(home, { recursive: true, mode: 0o700 })
   await using output = await open(log, 'w', 0o600)
@@ -177,7 +186,7 @@ async function start(instance: Instance, { id, env }: LocalSettings, signal: Abo
   const others = Array.from({ length: Math.max(2, ...inherited) - 2 }, (_, index) =>
     inherited.includes(index + 3) ? output.fd : ('ignore' as const),
   )
-  const before = await readLocalMirror(instance)
+  const before = await readLocalMirrorState(instance)
   const args = ['--max-semi-space-size=2', program, 'local', 'serve', ...(name === undefined ? [] : [name])]
   const child = spawn(process.execPath, args, {
     cwd: findCacheDirectory(),
@@ -189,12 +198,12 @@ async function start(instance: Instance, { id, env }: LocalSettings, signal: Abo
   await once(child, 'spawn')
   child.unref()
   while (child.exitCode === null && child.signalCode === null) {
-    const mirror = await readLocalMirror(instance)
+    const mirror = await readLocalMirrorState(instance)
     if (mirror?.settings === id && mirror.token !== before?.token) return mirror
     await sleep(START_POLL_MS, undefined, { signal })
   }
-  if (child.exitCode === 0 || child.exitCode === EXIT_IN_USE) return undefined
-  const reason = await readFile(log, 'utf8').catch((error: unknown) => `${log} cannot be read (${errnoOf(error)})`)
+  if (child.exitCode === 0 || child.exitCode === EXIT_DATA_DIRECTORY_IN_USE) return undefined
+  const reason = await readFile(log, 'utf8').catch((error: unknown) => `${log} cannot be read (${getErrnoCode(error)})`)
   if (name !== undefined && !existsSync(instance.data)) await rm(home, { recursive: true }).catch(() => undefined)
   const message = `the built-in mirror did not start:\n${reason.replaceAll(/^terramirror: /gm, '').trim()}`
   throw new MirrorError('CONFIGURATION', message, {})

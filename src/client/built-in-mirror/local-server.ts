@@ -7,25 +7,25 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { MirrorError } from '../../base/errors.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import { createLog } from '../../base/log.ts'
-import { pinProgramFiles } from '../../base/runtime/program-files.ts'
+import { keepCodeFilesOpen } from '../../base/runtime/program-files.ts'
 import { loadConfig } from '../../config/load.ts'
-import { origin } from '../../config/origin-schema.ts'
+import { originConfigSchema } from '../../config/origin-schema.ts'
 import type { Config } from '../../config/schema.ts'
-import { parseTime } from '../../config/units.ts'
-import { file as filePath } from '../../config/value-kinds.ts'
+import { parseDuration } from '../../config/units.ts'
+import { filePathSchema } from '../../config/value-kinds.ts'
 import { startServer } from '../../server/startup/server.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { readRegistryTokens } from '../registry-tokens.ts'
-import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
-import { gatherItems } from './local-data.ts'
+import { findCacheDirectory, findCacheSizeLimit } from '../user-directories.ts'
+import { mergeInstanceCaches } from './local-data.ts'
 import {
-  EXIT_IN_USE,
+  EXIT_DATA_DIRECTORY_IN_USE,
   findLocalConfigFile,
-  type Instance,
-  type LocalMirror,
-  listInstances,
-  readLocalMirror,
+  type LocalMirrorInstance,
+  type LocalMirrorState,
+  listLocalMirrorInstances,
+  readLocalMirrorState,
 } from './local-files.ts'
 
 const CHECK_MS = 250
@@ -43,7 +43,7 @@ const PUBLIC_GIT_HOSTS = ['github.com', 'gitlab.com', 'bitbucket.org']
  * @returns the exit code
  * @throws the same errors as `startServer`; plain system errors
  */
-export async function serveLocalMirror(instance: Instance, version: string): Promise<number> {
+export async function serveLocalMirror(instance: LocalMirrorInstance, version: string): Promise<number> {
   const idleLimitMs = findIdleLimit()
   const settings = process.env.TERRAMIRROR_SETTINGS_ID ?? ''
   const token = randomBytes(32).toString('base64url')
@@ -52,20 +52,20 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
     if (error.name !== 'AbortError') throw error
     return undefined
   })
-  if (lock === undefined || !(await gatherItems(instance))) return EXIT_IN_USE
+  if (lock === undefined || !(await mergeInstanceCaches(instance))) return EXIT_DATA_DIRECTORY_IN_USE
   const stopping = new AbortController()
   const stop = (): void => stopping.abort()
   process.on('SIGTERM', stop).on('SIGINT', stop)
   const hasHadClients = watchConnections()
   const log = createLog(config.log, process.stderr)
   const server = await startServer({ config, impliesPrograms, version, log, onFatal: stop })
-  const isCurrent = async (): Promise<boolean> => (await readLocalMirror(instance))?.token === token
+  const isCurrent = async (): Promise<boolean> => (await readLocalMirrorState(instance))?.token === token
   const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
     if (idleMs >= idleLimitMs || idleMs < MULTI_INSTANCE_IDLE_MS) return idleMs >= idleLimitMs
-    return (await listInstances()).some(({ state }) => state !== instance.state && existsSync(state))
+    return (await listLocalMirrorInstances()).some(({ state }) => state !== instance.state && existsSync(state))
   }
   try {
-    pinProgramFiles()
+    keepCodeFilesOpen()
   } catch (error) {
     log.warn({ err: error }, 'cannot keep the program files open; run "terramirror local stop" before an upgrade')
   }
@@ -75,7 +75,7 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
     const [url = '', adminUrl = ''] = [server.url, server.adminUrl].map((each) =>
       each?.replace('localhost', '127.0.0.1'),
     )
-    const state: LocalMirror = { pid: process.pid, url, adminUrl, token, ca, settings }
+    const state: LocalMirrorState = { pid: process.pid, url, adminUrl, token, ca, settings }
     await writeAtomically(instance.state, JSON.stringify(state), { mode: 0o600 })
     for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
       await sleep(CHECK_MS)
@@ -89,13 +89,13 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
 }
 
 function findIdleLimit(): number {
-  const limitMs = parseTime(process.env.TERRAMIRROR_IDLE_TIMEOUT || '10m')
+  const limitMs = parseDuration(process.env.TERRAMIRROR_IDLE_TIMEOUT || '10m')
   if (limitMs) return limitMs
   throw new MirrorError('CONFIGURATION', 'TERRAMIRROR_IDLE_TIMEOUT: expected a time with its unit, such as 30m', {})
 }
 
 /** The user's file can configure origins and policies, but not listeners or access. */
-async function loadLocalConfig({ data }: Instance, token: string) {
+async function loadLocalConfig({ data }: LocalMirrorInstance, token: string) {
   const file = findLocalConfigFile()
   const fixed = {
     listen: { host: '127.0.0.1', port: 0 },
@@ -118,7 +118,7 @@ async function loadLocalConfig({ data }: Instance, token: string) {
       }
       impliesPrograms = !Object.hasOwn(settings, 'programs')
       // The other half is for unpacked providers. Progressive delivery lets them be unpacked while they arrive.
-      const archives = { maxSize: `${Math.floor(findCacheLimit() / 2)}B`, delivery: 'progressive' }
+      const archives = { maxSize: `${Math.floor(findCacheSizeLimit() / 2)}B`, delivery: 'progressive' }
       const git = Object.fromEntries(PUBLIC_GIT_HOSTS.map((host) => [host, { include: ['**'] }]))
       const defaults = {
         git,
@@ -139,9 +139,9 @@ async function loadLocalConfig({ data }: Instance, token: string) {
 function addRegistries(config: Config): Config {
   const origins = { ...config.origins }
   // The user has named the host, so it may be on a private network.
-  const defaults = origin(filePath('')).parse({ allowPrivateAddresses: true })
+  const defaults = originConfigSchema(filePathSchema('')).parse({ allowPrivateAddresses: true })
   for (const [hostname, token] of readRegistryTokens(process.env)) {
-    const known = config.origins[findOriginKey(Object.keys(config.origins), hostname) ?? '']
+    const known = config.origins[matchConfiguredOrigin(Object.keys(config.origins), hostname) ?? '']
     if (known?.filesystem !== undefined || known?.networkMirror !== undefined) continue
     origins[hostname] = { token, ...(known ?? { ...defaults, verification: config.verification }) }
   }

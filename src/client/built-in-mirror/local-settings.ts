@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto'
 import { readFile, readlink, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { decodeText } from '../../base/files/text-file.ts'
-import { identifyKernel } from '../directory-lock.ts'
-import { findCacheDirectory, findCacheLimit, findConfigDirectory } from '../user-directories.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { getKernelBootId } from '../directory-lock.ts'
+import { findCacheDirectory, findCacheSizeLimit, findConfigDirectory } from '../user-directories.ts'
 import { findLocalConfigFile } from './local-files.ts'
 
 /** The variables that change how the built-in mirror reaches origins. */
@@ -14,7 +14,7 @@ const SYSTEM_VARIABLES =
   /^(?:PATH|PATHEXT|LD_LIBRARY_PATH|TMPDIR|TZ|NODE_COMPILE_CACHE|MALLOC_ARENA_MAX|TERRAMIRROR_IDLE_TIMEOUT)$/i
 
 /** The settings that a command requires of a background process. */
-export interface LocalSettings {
+export interface LocalMirrorSettings {
   /** Equal for commands that may share a process. */
   readonly id: string
   /** The whole environment of that process. */
@@ -22,9 +22,9 @@ export interface LocalSettings {
 }
 
 /** `registryTokens` are `TF_TOKEN_*` variables for registries to serve in addition. The cache directory must exist. */
-export async function readLocalSettings(registryTokens: NodeJS.ProcessEnv = {}): Promise<LocalSettings> {
+export async function readLocalMirrorSettings(registryTokens: NodeJS.ProcessEnv = {}): Promise<LocalMirrorSettings> {
   const file = findLocalConfigFile()
-  const decoded = decodeText(await readFile(file).catch(() => Buffer.alloc(0)))
+  const decoded = tryDecodeTextFile(await readFile(file).catch(() => Buffer.alloc(0)))
   const text = 'text' in decoded ? decoded.text : decoded.problem
   const listPlaceholders = (kind: string): string[] =>
     [...text.matchAll(new RegExp(`\\$\\{${kind}:([^}]+)\\}`, 'g'))].map(([, name = '']) => name)
@@ -34,7 +34,7 @@ export async function readLocalSettings(registryTokens: NodeJS.ProcessEnv = {}):
     ...pick([...select(NETWORK_VARIABLES), ...listPlaceholders('env')]),
     ...registryTokens,
     TERRAMIRROR_CACHE_DIR: findCacheDirectory(),
-    TERRAMIRROR_CACHE_SIZE: `${findCacheLimit()}B`,
+    TERRAMIRROR_CACHE_SIZE: `${findCacheSizeLimit()}B`,
     TERRAMIRROR_CONFIG_DIR: findConfigDirectory(),
   }
   const facts = await Promise.all([
@@ -47,7 +47,7 @@ export async function readLocalSettings(registryTokens: NodeJS.ProcessEnv = {}):
     ...['net', 'pid', 'mnt'].map((name) => readlink(`/proc/self/ns/${name}`).catch(() => '')),
   ])
   return {
-    id: hash('sha256', JSON.stringify([relevant, text, facts, identifyKernel()])),
+    id: hash('sha256', JSON.stringify([relevant, text, facts, getKernelBootId()])),
     env: { MALLOC_ARENA_MAX: '2', ...pick(select(SYSTEM_VARIABLES)), ...relevant },
   }
 }

@@ -1,39 +1,39 @@
 import { type Command, Option } from 'commander'
 import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { listConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
 import {
-  CA_PLACEHOLDER,
-  type Client,
-  type Door,
+  CA_PATH_PLACEHOLDER,
+  type ClientProtocol,
   formatClientConfiguration,
   isBearerToken,
+  type TerraformOrTofu,
+  TOKEN_ENV_VARIABLE,
   TOKEN_PLACEHOLDER,
-  TOKEN_VARIABLE,
 } from '../../terraform/protocol/client-configuration.ts'
 import {
   formatGitClientConfiguration,
-  GIT_TARGETS,
-  type GitTarget,
+  GIT_CONFIG_TARGETS,
+  type GitConfigTarget,
 } from '../../terraform/protocol/git-client-configuration.ts'
-import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
-import { formatInstallerConfiguration } from '../../terraform/protocol/installer-configuration.ts'
+import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
+import { formatVersionManagerSetup } from '../../terraform/protocol/installer-configuration.ts'
 import {
-  findAudience,
-  formatJobConfiguration,
-  type JobCredentials,
-  listJobIdentities,
+  type CiJobCredentials,
+  findCommonAudience,
+  formatCiJobYaml,
+  listCiJobIdentities,
 } from '../../terraform/protocol/job-client-configuration.ts'
-import { JOB_SYSTEMS, type JobSystem } from '../../terraform/protocol/job-system.ts'
+import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/job-system.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
-import { readLoginUrl } from '../login/default-mirror.ts'
-import type { TrustOptions } from '../mirror-trust.ts'
+import { readLastLoginMirrorUrl } from '../login/default-mirror.ts'
+import type { CaTrustOptions } from '../mirror-trust.ts'
 import { openMirror } from '../open-mirror.ts'
-import { addTrustOptions } from './connection-options.ts'
-import { explainDefault } from './mirror-options.ts'
+import { addCaTrustOptions } from './connection-options.ts'
+import { withDefaultMirrorHint } from './mirror-options.ts'
 
 const EXAMPLES = `
 Start with the default, a network_mirror block. It covers providers, and needs nothing installed on the client.
@@ -53,15 +53,15 @@ Examples:
 
 const PROTOCOLS = ['mirror', 'host', 'both']
 
-interface Options extends ConfigOptions, TrustOptions {
-  readonly for: Client
-  readonly protocol: Door
+interface Options extends ConfigFileOptions, CaTrustOptions {
+  readonly for: TerraformOrTofu
+  readonly protocol: ClientProtocol
   readonly mirror?: string
   readonly direct: boolean
   readonly baseUrl?: string
-  readonly git?: GitTarget
+  readonly git?: GitConfigTarget
   readonly programs?: true
-  readonly job?: JobSystem
+  readonly job?: CiSystem
   readonly token?: string | true
   readonly jwt?: string | true
 }
@@ -70,7 +70,7 @@ interface Options extends ConfigOptions, TrustOptions {
 interface MirrorInfo {
   readonly baseUrl: string
   readonly origins: readonly string[]
-  readonly git: GitHosts
+  readonly git: MirroredGitHosts
   readonly programs?: readonly string[] | undefined
   readonly hasPrivateCa: boolean
   readonly needsCredentials: boolean
@@ -79,7 +79,7 @@ interface MirrorInfo {
 }
 
 /** `terramirror client-config`: prints a CLI configuration for clients of this mirror, and nothing else, to stdout. */
-export function addClientConfig(program: Command): void {
+export function addClientConfigCommand(program: Command): void {
   const command = addConfigOptions(program.command('client-config'))
     .description('print a CLI configuration for Terraform or OpenTofu')
     .addOption(
@@ -94,7 +94,9 @@ export function addClientConfig(program: Command): void {
     .option('--direct', 'allow clients to fetch from the origin what this mirror does not serve', false)
     .option('--base-url <url>', 'the URL that clients use; default: publicUrl, otherwise this machine')
     .addOption(
-      new Option('--git <where>', 'print a configuration for git instead, or add it to --job').choices(GIT_TARGETS),
+      new Option('--git <where>', 'print a configuration for git instead, or add it to --job').choices(
+        GIT_CONFIG_TARGETS,
+      ),
     )
     .addOption(
       new Option('--programs', 'print the settings of tfenv, tenv, mise and other installers instead').conflicts([
@@ -104,10 +106,10 @@ export function addClientConfig(program: Command): void {
         'jwt',
       ]),
     )
-    .addOption(new Option('--job <system>', 'print a CI job or a pod that runs init').choices(JOB_SYSTEMS))
+    .addOption(new Option('--job <system>', 'print a CI job or a pod that runs init').choices(CI_SYSTEMS))
     .option(
       '--token [token]',
-      `add credentials; default: ${TOKEN_VARIABLE}, otherwise a placeholder. Jobs use their secret`,
+      `add credentials; default: ${TOKEN_ENV_VARIABLE}, otherwise a placeholder. Jobs use their secret`,
     )
     .addOption(
       new Option(
@@ -121,9 +123,9 @@ export function addClientConfig(program: Command): void {
         'read the served registries from this running mirror; default without a configuration: that of "login"',
       ).conflicts(['config', 'baseUrl']),
     )
-  addTrustOptions(command)
+  addCaTrustOptions(command)
     .addHelpText('after', EXAMPLES)
-    .action(({ door, ...options }: Options & { door: Door }) =>
+    .action(({ door, ...options }: Options & { door: ClientProtocol }) =>
       printConfiguration({ ...options, protocol: door === 'mirror' ? options.protocol : door }),
     )
 }
@@ -135,13 +137,13 @@ async function printConfiguration(options: Options): Promise<void> {
   const { protocol, hostname, username } = new URL(mirror.baseUrl)
   const hasCredentials = (options.token ?? options.jwt) !== undefined
   if (hasCredentials && protocol === 'http:' && !isLoopback(hostname)) {
-    throw wrongUse('the token would be sent unencrypted; give an https URL as --base-url')
+    throw usageError('the token would be sent unencrypted; give an https URL as --base-url')
   }
   const text = format(options, mirror)
   process.stdout.write(text)
-  if (text.includes(CA_PLACEHOLDER)) {
+  if (text.includes(CA_PATH_PLACEHOLDER)) {
     process.stderr.write(
-      `Replace ${CA_PLACEHOLDER} with the client's copy of trust/ca-bundle.pem from the mirror's data directory.\n`,
+      `Replace ${CA_PATH_PLACEHOLDER} with the client's copy of trust/ca-bundle.pem from the mirror's data directory.\n`,
     )
   }
   if (text.includes(TOKEN_PLACEHOLDER)) {
@@ -155,8 +157,8 @@ async function printConfiguration(options: Options): Promise<void> {
 
 function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCredentials }: MirrorInfo): void {
   if (programs === undefined)
-    throw wrongUse('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
-  process.stdout.write(formatInstallerConfiguration(baseUrl, programs))
+    throw usageError('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
+  process.stdout.write(formatVersionManagerSetup(baseUrl, programs))
   const needs = [needsCredentials && 'a token', hasPrivateCa && "the mirror's CA"].filter(Boolean).join(' and ')
   if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/other-tools.md#version-managers\n`)
 }
@@ -166,18 +168,18 @@ function getMirrorInfo(options: Options): Promise<MirrorInfo> {
   const { mirror, config, baseUrl, set } = options
   if (mirror !== undefined) return fetchMirrorInfo(mirror, options)
   const isConfigured = (config ?? baseUrl ?? set[0] ?? listConfigFiles(process.cwd())[0]) !== undefined
-  const login = isConfigured || process.env.TERRAMIRROR_URL ? undefined : readLoginUrl()
+  const login = isConfigured || process.env.TERRAMIRROR_URL ? undefined : readLastLoginMirrorUrl()
   return login
-    ? explainDefault(fetchMirrorInfo(login, options), '--mirror or --config names another.')
+    ? withDefaultMirrorHint(fetchMirrorInfo(login, options), '--mirror or --config names another.')
     : readMirrorInfo(options)
 }
 
 async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
   const given = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl, '--base-url', options)
-  const config = await loadConfigFor(options)
+  const config = await loadConfigFromOptions(options)
   const baseUrl = given ?? configuredUrl(config)
   if (baseUrl === undefined) {
-    throw wrongUse('the URL of this mirror is unknown; give --base-url, or set publicUrl')
+    throw usageError('the URL of this mirror is unknown; give --base-url, or set publicUrl')
   }
   const { listen, origins, git, auth } = config
   return {
@@ -187,7 +189,7 @@ async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
     programs: config.programs && PROGRAM_NAMES,
     hasPrivateCa: listen.tls !== 'off' && 'auto' in listen.tls,
     needsCredentials: auth?.anonymous === 'refuse',
-    identities: auth === undefined ? [] : listJobIdentities(auth),
+    identities: auth === undefined ? [] : listCiJobIdentities(auth),
   }
 }
 
@@ -213,13 +215,15 @@ async function fetchMirrorInfo(text: string, options: Options): Promise<MirrorIn
 
 function checkCombination({ protocol, direct, git, job, token, jwt }: Options): void {
   if (direct && protocol === 'host') {
-    throw wrongUse('--direct applies only to the network mirror; use it with --protocol mirror')
+    throw usageError('--direct applies only to the network mirror; use it with --protocol mirror')
   }
-  if (job !== undefined && git !== undefined && git !== job) throw wrongUse(`with --job ${job}, use --git ${job}`)
+  if (job !== undefined && git !== undefined && git !== job) throw usageError(`with --job ${job}, use --git ${job}`)
   const isForJob = job !== undefined || (git !== undefined && git !== 'gitconfig')
-  if (jwt !== undefined && !isForJob) throw wrongUse('only jobs have a JWT; add --job github, gitlab or pod')
+  if (jwt !== undefined && !isForJob) throw usageError('only jobs have a JWT; add --job github, gitlab or pod')
   if (typeof token === 'string' && isForJob) {
-    throw wrongUse('a job reads the token from its secrets, so that it is never committed; use --token without a value')
+    throw usageError(
+      'a job reads the token from its secrets, so that it is never committed; use --token without a value',
+    )
   }
 }
 
@@ -229,14 +233,14 @@ function format(options: Options, mirror: MirrorInfo): string {
   const common = { client, door, direct, baseUrl, hasPrivateCa, origins }
   const hosts = git === undefined ? {} : mirror.git
   if (git !== undefined && Object.keys(hosts).length === 0)
-    throw wrongUse(
+    throw usageError(
       "the configuration has no git host; add a git section, or pass the mirror's configuration with --config",
     )
   // A JWT exists only while the job runs, so variables alone cannot give it to git.
   const system = job ?? (jwt === undefined || git === 'gitconfig' ? undefined : git)
   if (system !== undefined) {
     const credentials = readJobCredentials(options, mirror)
-    return formatJobConfiguration({ ...common, system, credentials, gitHosts: hosts })
+    return formatCiJobYaml({ ...common, system, credentials, gitHosts: hosts })
   }
   const token = readToken(options)
   if (git === undefined) return formatClientConfiguration({ ...common, token })
@@ -244,15 +248,20 @@ function format(options: Options, mirror: MirrorInfo): string {
 }
 
 function readToken({ token: given }: Options): string | undefined {
-  const token = given === true ? process.env[TOKEN_VARIABLE]?.trim() || TOKEN_PLACEHOLDER : given
+  const token = given === true ? process.env[TOKEN_ENV_VARIABLE]?.trim() || TOKEN_PLACEHOLDER : given
   if (token === undefined || isBearerToken(token)) return token
-  throw wrongUse(`${given === true ? TOKEN_VARIABLE : '--token'}: expected a token of letters, digits and -._~+/=`)
+  throw usageError(
+    `${given === true ? TOKEN_ENV_VARIABLE : '--token'}: expected a token of letters, digits and -._~+/=`,
+  )
 }
 
-function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: MirrorInfo): JobCredentials | undefined {
+function readJobCredentials(
+  { token, jwt }: Options,
+  { identities, baseUrl }: MirrorInfo,
+): CiJobCredentials | undefined {
   if (jwt === undefined) return token === undefined ? undefined : { kind: 'token' }
-  const audience = jwt === true ? findAudience(identities, baseUrl) : jwt
-  if (!audience) throw wrongUse('name the audience of one of auth.identities: --jwt AUDIENCE')
+  const audience = jwt === true ? findCommonAudience(identities, baseUrl) : jwt
+  if (!audience) throw usageError('name the audience of one of auth.identities: --jwt AUDIENCE')
   return { kind: 'jwt', audience }
 }
 
@@ -266,12 +275,12 @@ function configuredUrl({ publicUrl, listen }: Config): string | undefined {
 function readBaseUrl(text: string, flag: string, { protocol }: Options): string {
   const url = parseBaseUrl(text, flag)
   if (protocol !== 'host' && url.protocol === 'http:') {
-    throw wrongUse(
+    throw usageError(
       `${flag}: clients reject a network mirror over plain http; give an https URL, or use --protocol host`,
     )
   }
   if (protocol !== 'mirror' && (url.username !== '' || url.password !== '')) {
-    throw wrongUse(
+    throw usageError(
       `${flag}: clients reject a user and password in host blocks; leave them out, or use --protocol mirror`,
     )
   }

@@ -1,7 +1,12 @@
 import { type Command, Option } from 'commander'
 
 /** Adds an option that can also be given by an environment variable. An empty value counts as none. */
-export function addVariableOption(command: Command, flags: string, description: string, variable: string): Command {
+export function addOptionWithEnvFallback(
+  command: Command,
+  flags: string,
+  description: string,
+  variable: string,
+): Command {
   const option = new Option(flags, description).env(variable)
   return command.addOption(option).hook('preAction', () => {
     if (command.getOptionValue(option.attributeName()) === '') command.setOptionValue(option.attributeName(), undefined)
@@ -9,8 +14,8 @@ export function addVariableOption(command: Command, flags: string, description: 
 }
 
 /** Adds the options that name a mirror's private CA. The command's action receives them as `CaTrustOptions`. */
-export function addTrustOptions(command: Command): Command {
-  addVariableOption(command, '--ca-file <file>', "the mirror's private CA certificate", 'TERRAMIRROR_CA_FILE')
+export function addCaTrustOptions(command: Command): Command {
+  addOptionWithEnvFallback(command, '--ca-file <file>', "the mirror's private CA certificate", 'TERRAMIRROR_CA_FILE')
   const description = 'fetch the CA certificate from the mirror, and check it against this fingerprint'
-  return addVariableOption(command, '--ca-fingerprint <sha256>', description, 'TERRAMIRROR_CA_FINGERPRINT')
+  return addOptionWithEnvFallback(command, '--ca-fingerprint <sha256>', description, 'TERRAMIRROR_CA_FINGERPRINT')
 }

@@ -1,13 +1,13 @@
 import { writeFile } from 'node:fs/promises'
 import { type Command, Option } from 'commander'
 import { CommandError } from '../../command-line/command-error.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import { collect } from '../../command-line/text-files.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { parseHostname } from '../../terraform/protocol/hostname.ts'
-import { endLike } from '../exec/end-like.ts'
-import { execute } from '../exec/exec.ts'
-import { LINK_MODES, type SessionSettings } from '../exec/session.ts'
-import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
+import { propagateExitStatus } from '../exec/end-like.ts'
+import { execThroughMirror } from '../exec/exec.ts'
+import { type ExecSessionSettings, PROVIDER_LINK_MODES } from '../exec/session.ts'
+import { addMirrorOptions, openMirrorForCommand } from './mirror-options.ts'
 
 const HELP = `
 Examples:
@@ -31,14 +31,14 @@ interface Options {
   readonly quiet?: boolean
 }
 
-export function defineExec(command: Command): void {
+export function defineExecCommand(command: Command): void {
   addMirrorOptions(command)
     .usage('[options] -- <command> [arguments...]')
     .argument('<command...>', 'any program, with its arguments')
     .option(
       '--origin <host>',
       'a registry that the mirror serves by a pattern such as *.corp.example; repeatable',
-      collect,
+      collectRepeatedOption,
       [],
     )
     .option('--no-prepare', 'do not unpack providers before an init')
@@ -56,22 +56,22 @@ export function defineExec(command: Command): void {
       const origins = origin.map((host) => parseHostname(host))
       // Before the command, which may take long and change things.
       if (record !== undefined) await writeRecord(record, '', 'a')
-      await endLike(argv, async () => {
-        using mirror = await openMirrorFor(command)
+      await propagateExitStatus(argv, async () => {
+        using mirror = await openMirrorForCommand(command)
         const { name, baseUrl, isImplied } = mirror
-        const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: note }
-        const { exitStatus, traffic } = await execute(argv, mirror, settings)
+        const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: printNotice }
+        const { exitStatus, traffic } = await execThroughMirror(argv, mirror, settings)
         const hasFailed = exitStatus !== 0
-        for (const explanation of traffic.listExplanations()) note(explanation)
-        if (hasFailed || !quiet) note(traffic.summarize({ hasFailed }))
+        for (const explanation of traffic.listExplanations()) printNotice(explanation)
+        if (hasFailed || !quiet) printNotice(traffic.summarize({ hasFailed }))
         if (record !== undefined) await writeRecord(record, formatRecord(traffic.listUsed(), hasFailed), 'w')
         return exitStatus
       })
     })
 }
 
-function parseLinkMode(text: string | undefined): SessionSettings['linkMode'] {
-  const mode = LINK_MODES.find((each) => each === (text || 'link'))
+function parseLinkMode(text: string | undefined): ExecSessionSettings['linkMode'] {
+  const mode = PROVIDER_LINK_MODES.find((each) => each === (text || 'link'))
   if (mode !== undefined) return mode
   throw new CommandError(`--link-mode and TERRAMIRROR_LINK_MODE take link or copy, not "${text}"`)
 }

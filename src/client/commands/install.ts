@@ -2,25 +2,29 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { isMirrorError, type MirrorError } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { executableName, PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
 import { findExactVersion } from '../../terraform/protocol/versions/version-constraint.ts'
-import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
-import { Session } from '../exec/session.ts'
+import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
+import { ExecSession } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
-import { assertReplaceable, findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
+import {
+  assertExecutableReplaceable,
+  findSearchPathProblem,
+  openInstallDirectory,
+} from '../install/install-directory.ts'
 import { ProgramCache } from '../install/program-cache.ts'
-import { reportMiss } from '../install/report-miss.ts'
-import { findSignedArchive } from '../install/signed-release.ts'
-import { readWantedPrograms, type WantedProgram } from '../install/wanted-programs.ts'
-import type { OpenMirror } from '../mirror-connection.ts'
-import { PLATFORM } from '../prepare/prepare-provider.ts'
-import { addVariableOption } from './connection-options.ts'
-import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
+import { reportMissingProgram } from '../install/report-miss.ts'
+import { findSignedProgramArchive } from '../install/signed-release.ts'
+import { type ProgramToInstall, resolveProgramsToInstall } from '../install/wanted-programs.ts'
+import type { ConnectedMirror } from '../mirror-connection.ts'
+import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
+import { addOptionWithEnvFallback } from './connection-options.ts'
+import { addMirrorOptions, openMirrorForCommand } from './mirror-options.ts'
 
 const RETRY_PAUSES_MS = [500, 1_000, 2_000]
 
@@ -42,7 +46,7 @@ type Options = Readonly<Partial<Record<`${ProgramName}Keys`, string>>> & {
   readonly json: boolean
 }
 
-export function defineInstall(command: Command): void {
+export function defineInstallCommand(command: Command): void {
   command
     .argument('[programs...]', `${PROGRAM_NAMES.join(', ')}, each with an optional @VERSION`)
     .option('--dir <directory>', 'where to put the programs; default: beside this command')
@@ -54,7 +58,7 @@ export function defineInstall(command: Command): void {
     .option('--json', 'print the result as JSON', false)
   for (const name of PROGRAM_NAMES) {
     const variable = `TERRAMIRROR_${name.toUpperCase()}_KEYS`
-    addVariableOption(command, `--${name}-keys <file>`, "public keys to trust instead of the maker's", variable)
+    addOptionWithEnvFallback(command, `--${name}-keys <file>`, "public keys to trust instead of the maker's", variable)
   }
   addMirrorOptions(command)
     .addHelpText('after', HELP)
@@ -62,12 +66,13 @@ export function defineInstall(command: Command): void {
 }
 
 async function install(command: Command, args: readonly string[], options: Options): Promise<void> {
-  const requested = await readWantedPrograms(args, process.cwd(), options.versionFile)
-  const env = (await Session.find())?.restoreEnvironment(process.env) ?? process.env
+  const requested = await resolveProgramsToInstall(args, process.cwd(), options.versionFile)
+  const env = (await ExecSession.find())?.restoreEnvironment(process.env) ?? process.env
   const directory = await openInstallDirectory(options.dir, env)
-  const platform = parsePlatform(PLATFORM)
-  for (const { program } of requested) assertReplaceable(join(directory, executableName(program.name, platform)))
-  using mirror = await retry(() => openMirrorFor(command))
+  const platform = parsePlatform(CURRENT_PLATFORM)
+  for (const { program } of requested)
+    assertExecutableReplaceable(join(directory, executableName(program.name, platform)))
+  using mirror = await retry(() => openMirrorForCommand(command))
   assertServed(requested, mirror)
   const { connection } = mirror
   await using cache = await ProgramCache.open()
@@ -75,11 +80,11 @@ async function install(command: Command, args: readonly string[], options: Optio
   const verified = []
   for (const each of requested) {
     const { name } = each.program
-    const keys = await readProgramKeys(each.program, options[`${name}Keys`], `--${name}-keys`)
+    const keys = await readProgramSigningKeys(each.program, options[`${name}Keys`], `--${name}-keys`)
     try {
-      const archive = await retry(() => findSignedArchive(each, { connection, keys, platform })).catch(
+      const archive = await retry(() => findSignedProgramArchive(each, { connection, keys, platform })).catch(
         async (error: unknown) => {
-          await reportMiss(error, each, connection)
+          await reportMissingProgram(error, each, connection)
           throw error
         },
       )
@@ -100,8 +105,8 @@ async function install(command: Command, args: readonly string[], options: Optio
     if (!options.json)
       await print(`Installed ${program.name} ${version}${source ? ` (${source})` : ''} as ${path}, ${provenance}\n`)
   }
-  for (const problem of new Set(programs.flatMap(({ path }) => findPathProblem(path, env) ?? [])))
-    note(`warning: ${problem}`)
+  for (const problem of new Set(programs.flatMap(({ path }) => findSearchPathProblem(path, env) ?? [])))
+    printNotice(`warning: ${problem}`)
   if (options.json) await printJson({ programs })
 }
 
@@ -111,7 +116,7 @@ async function retry<T>(work: () => Promise<T>): Promise<T> {
       return await work()
     } catch (error) {
       if (!isMirrorError(error) || !isTransient(error)) throw error
-      note(`warning: ${error.message}; trying again`)
+      printNotice(`warning: ${error.message}; trying again`)
     }
     await sleep(pauseMs)
   }
@@ -120,21 +125,24 @@ async function retry<T>(work: () => Promise<T>): Promise<T> {
 
 /** True for errors from a restarting replica or a busy load balancer. The mirror's own error codes are final. */
 function isTransient(error: MirrorError): boolean {
-  if (error.is('UPSTREAM_UNREACHABLE')) return ['ECONNRESET', 'ECONNREFUSED'].includes(errnoOf(error.cause) ?? '')
+  if (error.is('UPSTREAM_UNREACHABLE')) return ['ECONNRESET', 'ECONNREFUSED'].includes(getErrnoCode(error.cause) ?? '')
   if (!error.is('UPSTREAM_STATUS')) return false
   return error.fields.detail === undefined && [429, 502, 503, 504].includes(error.fields.upstreamStatus)
 }
 
 /** A range does not fall back to an older release, because an outage must not change which version runs. */
-function addOutageAdvice(error: unknown, requested: WantedProgram): void {
+function addOutageAdvice(error: unknown, requested: ProgramToInstall): void {
   if (findExactVersion(requested.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
   if (error.fields.detail?.startsWith('UPSTREAM_'))
     error.message += `\n"${requested.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
 }
 
-function assertServed(requested: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {
+function assertServed(
+  requested: readonly ProgramToInstall[],
+  { profile, name }: ConnectedMirror & { name: string },
+): void {
   const missing = requested.find(({ program }) => !profile.programs?.includes(program.name))
   if (missing === undefined) return
-  const remedy = `if you have a token or a login for it, check ${TOKEN_VARIABLE} or run "terramirror login". Otherwise its operator must add "programs: {}" to the configuration, or allow the program in the policy`
+  const remedy = `if you have a token or a login for it, check ${TOKEN_ENV_VARIABLE} or run "terramirror login". Otherwise its operator must add "programs: {}" to the configuration, or allow the program in the policy`
   throw new CommandError(`${name} does not serve ${missing.program.name} to you; ${remedy}`)
 }

@@ -3,30 +3,30 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { print, withWaitNotice } from '../../command-line/terminal/output.ts'
 import {
-  findInstance,
   findLocalConfigFile,
-  type Instance,
-  listInstances,
-  readLocalMirror,
+  getLocalMirrorInstance,
+  type LocalMirrorInstance,
+  listLocalMirrorInstances,
+  readLocalMirrorState,
 } from '../built-in-mirror/local-files.ts'
-import { isResponding, stopLocalMirror } from '../built-in-mirror/local-mirror.ts'
+import { isLocalMirrorResponding, stopLocalMirror } from '../built-in-mirror/local-mirror.ts'
 import { tryLockDirectory } from '../directory-lock.ts'
-import { measure } from '../prepare/provider-store.ts'
-import { findCacheLimit } from '../user-directories.ts'
+import { measureDirectorySize } from '../prepare/provider-store.ts'
+import { findCacheSizeLimit } from '../user-directories.ts'
 
 /** `terramirror local`: the built-in mirror that `exec` runs in the background. */
-export function defineLocal(command: Command): void {
+export function defineLocalCommand(command: Command): void {
   command
     .command('status', { isDefault: true })
     .description('show whether it runs, and where its files are')
     .action(async () => {
-      const [{ home: cache, log }, config] = [findInstance(), findLocalConfigFile()]
-      const running = (await Promise.all((await listInstances()).map(describeProcess))).flat()
+      const [{ home: cache, log }, config] = [getLocalMirrorInstance(), findLocalConfigFile()]
+      const running = (await Promise.all((await listLocalMirrorInstances()).map(describeProcess))).flat()
       const lines = [
         ...(running.length > 0 ? running : ['not running; it starts when it is needed']).map(
           (text) => `Status         ${text}`,
         ),
-        `Cache          ${cache} (${prettyBytes(await measure(cache))} of ${prettyBytes(findCacheLimit())})`,
+        `Cache          ${cache} (${prettyBytes(await measureDirectorySize(cache))} of ${prettyBytes(findCacheSizeLimit())})`,
         `Configuration  ${config}${existsSync(config) ? '' : ' (does not exist; the defaults apply)'}`,
         `Log            ${log}`,
       ]
@@ -39,15 +39,15 @@ export function defineLocal(command: Command): void {
   command.command('serve [instance]', { hidden: true }).action(async (name?: string) => {
     const [version = ''] = (command.parent?.version() ?? '').split(' ')
     const { serveLocalMirror } = await import('../built-in-mirror/local-server.ts')
-    process.exitCode = await serveLocalMirror(findInstance(name), version)
+    process.exitCode = await serveLocalMirror(getLocalMirrorInstance(name), version)
   })
 }
 
-async function describeProcess(instance: Instance): Promise<string[]> {
-  const mirror = await readLocalMirror(instance)
+async function describeProcess(instance: LocalMirrorInstance): Promise<string[]> {
+  const mirror = await readLocalMirrorState(instance)
   if (mirror === undefined) return []
   const extra = instance.name === undefined ? '' : `, as an extra instance with the log ${instance.log}`
-  if (await isResponding(mirror)) return [`running as process ${mirror.pid}${extra}`]
+  if (await isLocalMirrorResponding(mirror)) return [`running as process ${mirror.pid}${extra}`]
   await using unused = await tryLockDirectory(instance.lock).catch(() => null)
   return unused === undefined ? [`running as process ${mirror.pid}, paused or in another container${extra}`] : []
 }

@@ -2,20 +2,20 @@ import { realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { attempt } from '../../base/errors.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { walkDirectories } from '../../command-line/directory-walk.ts'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
-import { note, print, printJson, withWaitNotice } from '../../command-line/terminal/output.ts'
-import { collect } from '../../command-line/text-files.ts'
-import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
-import { parsePlatformName } from '../../terraform/protocol/platform.ts'
-import { completeLockFile, isEmptyLockFile, type LockResult } from '../lock/complete-lock-file.ts'
-import { MirrorHashes } from '../lock/mirror-hashes.ts'
-import { readText } from '../prepare/declared-providers.ts'
-import { PLATFORM } from '../prepare/prepare-provider.ts'
-import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
+import { print, printJson, printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
+import { collectRepeatedOption } from '../../command-line/text-files.ts'
+import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
+import { tryParsePlatform } from '../../terraform/protocol/platform.ts'
+import { completeLockFile, isEmptyLockFile, type LockFileResult } from '../lock/complete-lock-file.ts'
+import { ProviderHashFetcher } from '../lock/mirror-hashes.ts'
+import { readSmallRegularFile } from '../prepare/declared-providers.ts'
+import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
+import { addMirrorOptions, openMirrorForCommand } from './mirror-options.ts'
 
 const FILE_CONCURRENCY = 32
 /** Terragrunt keeps a source below two SHA-1 hashes in base64url. */
@@ -39,12 +39,17 @@ interface Options {
   readonly json: boolean
 }
 
-export function defineLock(command: Command): void {
+export function defineLockCommand(command: Command): void {
   command
     .argument('[paths...]', 'directories to search, or lock files; default: the current directory')
-    .option('--platform <os_arch>', "may be repeated, or separated by commas; default: this machine's", collect, [])
+    .option(
+      '--platform <os_arch>',
+      "may be repeated, or separated by commas; default: this machine's",
+      collectRepeatedOption,
+      [],
+    )
     .option('--check', 'change nothing, and fail if a lock file is incomplete', false)
-    .option('--exclude <glob>', 'skip matching directories; repeatable', collect, [])
+    .option('--exclude <glob>', 'skip matching directories; repeatable', collectRepeatedOption, [])
     .option(
       '--skip-unavailable',
       'only warn about unpublished platforms, and about registries that the mirror does not serve',
@@ -61,8 +66,8 @@ export function defineLock(command: Command): void {
     .action(async (paths: string[], options: Options) => {
       const platforms = readPlatforms(options.platform)
       const files = findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
-      using mirror = await openMirrorFor(command)
-      await using hashes = new MirrorHashes(mirror)
+      using mirror = await openMirrorForCommand(command)
+      await using hashes = new ProviderHashFetcher(mirror)
       const limit = new ConcurrencyLimit(FILE_CONCURRENCY)
       const results = await withWaitNotice(
         'Waiting for the mirror to fetch and verify providers…',
@@ -75,21 +80,22 @@ export function defineLock(command: Command): void {
 
 function readPlatforms(given: readonly string[]): string[] {
   const platforms = new Set(given.flatMap((each) => each.split(',')).map((each) => each.trim()))
-  const wrong = [...platforms].find((each) => parsePlatformName(each) === undefined)
-  if (wrong !== undefined) throw wrongUse(`--platform: expected OS_ARCH such as linux_amd64, not "${wrong}"`)
-  return platforms.size === 0 ? [PLATFORM] : [...platforms]
+  const wrong = [...platforms].find((each) => tryParsePlatform(each) === undefined)
+  if (wrong !== undefined) throw usageError(`--platform: expected OS_ARCH such as linux_amd64, not "${wrong}"`)
+  return platforms.size === 0 ? [CURRENT_PLATFORM] : [...platforms]
 }
 
 /** A file that several paths or symbolic links lead to is listed once. */
 function findLockFiles(paths: readonly string[], exclude: readonly string[]): string[] {
   const found = paths.flatMap((top) => {
     if (statSync(top, { throwIfNoEntry: false })?.isFile()) return [top]
-    const onSkipped = ({ file, reason }: { file: string; reason: string }) => note(`${join(top, file)}: ${reason}`)
+    const onSkipped = ({ file, reason }: { file: string; reason: string }) =>
+      printNotice(`${join(top, file)}: ${reason}`)
     const isExcluded = (path: string) => isDownloadDirectory(top, path)
     return [...walkDirectories(new LocalDirectory(top), { recursive: true, exclude, isExcluded, onSkipped })].flatMap(
       ({ path, entries }) => {
-        const file = join(path, LOCK_FILE)
-        const kind = entries.find(({ name }) => name === LOCK_FILE)?.kind
+        const file = join(path, LOCK_FILE_NAME)
+        const kind = entries.find(({ name }) => name === LOCK_FILE_NAME)?.kind
         if (kind === 'file') return [join(top, file)]
         if (kind !== undefined) onSkipped({ file, reason: 'skipped, because it is not a file in this work tree' })
         return []
@@ -97,27 +103,28 @@ function findLockFiles(paths: readonly string[], exclude: readonly string[]): st
     )
   })
   if (found.length === 0)
-    throw new CommandError(`no ${LOCK_FILE} in or below ${paths.join(', ')}; "terraform init" creates it`)
+    throw new CommandError(`no ${LOCK_FILE_NAME} in or below ${paths.join(', ')}; "terraform init" creates it`)
   return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
 }
 
 /** Whether a tool downloads modules here. `TF_DATA_DIR` and `TG_DOWNLOAD_DIR` can give the directory any name. */
 function isDownloadDirectory(top: string, path: string): boolean {
-  const manifest = attempt(() => readText(join(top, path, 'modules.json'))) ?? ''
+  const manifest = tryOrUndefined(() => readSmallRegularFile(join(top, path, 'modules.json'))) ?? ''
   return TERRAGRUNT_DOWNLOAD.test(path) || manifest.startsWith('{"Modules":[{"Key":')
 }
 
-async function printResults(results: readonly LockResult[], platforms: readonly string[]): Promise<void> {
+async function printResults(results: readonly LockFileResult[], platforms: readonly string[]): Promise<void> {
   for (const { file, status, providers, errors, warnings } of results) {
-    for (const text of warnings) note(`warning: ${text}`)
-    for (const text of errors) note(text)
+    for (const text of warnings) printNotice(`warning: ${text}`)
+    for (const text of errors) printNotice(text)
     const names = providers.map(({ address, version }) => `${address} ${version}`).join(', ')
     if (providers.length > 0) await print(`${file}: ${status === 'updated' ? 'added' : 'lacks'} hashes of ${names}\n`)
   }
   const { size } = new Set(results.flatMap(({ unverified }) => unverified))
-  if (size > 0) note(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
+  if (size > 0)
+    printNotice(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
   if (results.some(({ status }) => status === 'incomplete'))
-    note('To add the missing hashes, run this command without --check.')
+    printNotice('To add the missing hashes, run this command without --check.')
   const groups = Map.groupBy(results, (result) => (isEmptyLockFile(result) ? 'empty' : result.status))
   const counts = [...groups].map(([status, { length }]) => `${length} ${status}`)
   const files = pluralize(results.length, 'lock file')

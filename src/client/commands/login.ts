@@ -1,14 +1,14 @@
 import type { Command } from 'commander'
-import { attempt } from '../../base/errors.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { note, print } from '../../command-line/terminal/output.ts'
-import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
-import { findDefaultUrl } from '../login/default-mirror.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { print, printNotice } from '../../command-line/terminal/output.ts'
+import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { findDefaultMirrorUrl } from '../login/default-mirror.ts'
 import { logIn, logOut } from '../login/login.ts'
-import type { TrustOptions } from '../mirror-trust.ts'
+import type { CaTrustOptions } from '../mirror-trust.ts'
 import { findTerraformCredentials } from '../terraform-credentials.ts'
-import { addTrustOptions } from './connection-options.ts'
+import { addCaTrustOptions } from './connection-options.ts'
 
 const URL_HELP =
   "the mirror's base URL or host name; default: TERRAMIRROR_URL, your last login, or the mirror that installed this command"
@@ -22,44 +22,46 @@ Until "logout", this mirror is the default of "exec", "lock", "install" and "cli
 this CA, and renew the token.
 `
 
-export function defineLogin(command: Command): void {
-  addTrustOptions(command)
+export function defineLoginCommand(command: Command): void {
+  addCaTrustOptions(command)
     .argument('[url]', URL_HELP)
     .option('--no-browser', 'sign in on another device, with a code')
     .addHelpText('after', HELP)
-    .action(async (text: string | undefined, options: TrustOptions & { browser: boolean }) => {
+    .action(async (text: string | undefined, options: CaTrustOptions & { browser: boolean }) => {
       const url = readUrl(text)
-      const { user, identity, file, refreshToken, expiresAt } = await logIn(url, { ...options, notify: note })
+      const { user, identity, file, refreshToken, expiresAt } = await logIn(url, { ...options, notify: printNotice })
       await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.\n`)
       await print(`Your account matches the identity ${identity}, which decides what you can use.\n`)
       await print('This mirror is now your default. Next: terramirror exec -- terraform init\n')
       if (refreshToken === undefined) {
-        note(`The provider issued no refresh token, so this login ends at ${new Date(expiresAt).toLocaleString()}.`)
+        printNotice(
+          `The provider issued no refresh token, so this login ends at ${new Date(expiresAt).toLocaleString()}.`,
+        )
       }
-      const variables = ['TERRAMIRROR_TOKEN_FILE', TOKEN_VARIABLE]
-      if (attempt(() => readUrl().href) !== url.href) variables.push('TERRAMIRROR_URL')
+      const variables = ['TERRAMIRROR_TOKEN_FILE', TOKEN_ENV_VARIABLE]
+      if (tryOrUndefined(() => readUrl().href) !== url.href) variables.push('TERRAMIRROR_URL')
       for (const name of variables) {
-        if (process.env[name]) note(`${name} is set, and takes precedence over this login.`)
+        if (process.env[name]) printNotice(`${name} is set, and takes precedence over this login.`)
       }
     })
 }
 
-export function defineLogout(command: Command): void {
+export function defineLogoutCommand(command: Command): void {
   command.argument('[url]', URL_HELP).action(async (text: string | undefined) => {
     const url = readUrl(text)
-    await print((await logOut(url, note)) ? `Logged out of ${url}.\n` : `You are not logged in to ${url}.\n`)
+    await print((await logOut(url, printNotice)) ? `Logged out of ${url}.\n` : `You are not logged in to ${url}.\n`)
     const remaining = await findTerraformCredentials(url).catch(() => undefined)
     if (remaining === undefined) return
-    note(
+    printNotice(
       `Commands can still use ${remaining.source}. To remove those of "terraform login", run: terraform logout ${url.host}`,
     )
   })
 }
 
 /** Also takes a host name, as `terraform login` does. */
-function readUrl(text = process.env.TERRAMIRROR_URL || findDefaultUrl()): URL {
-  if (!text) throw wrongUse("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
+function readUrl(text = process.env.TERRAMIRROR_URL || findDefaultMirrorUrl()): URL {
+  if (!text) throw usageError("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
   const url = parseBaseUrl(text.includes('://') ? text : `https://${text}`, 'URL')
-  if (url.username + url.password !== '') throw wrongUse('URL: leave out the user and password')
+  if (url.username + url.password !== '') throw usageError('URL: leave out the user and password')
   return url
 }

@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
-import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
-import type { Warn } from '../credentials.ts'
-import { Session, type SessionSettings } from '../exec/session.ts'
-import { findDefaultUrl, readLoginUrl } from '../login/default-mirror.ts'
-import type { OpenMirror } from '../mirror-connection.ts'
+import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import type { WarningCallback } from '../credentials.ts'
+import { ExecSession, type ExecSessionSettings } from '../exec/session.ts'
+import { findDefaultMirrorUrl, readLastLoginMirrorUrl } from '../login/default-mirror.ts'
+import type { ConnectedMirror } from '../mirror-connection.ts'
 import { openMirror } from '../open-mirror.ts'
-import { addTrustOptions, addVariableOption } from './connection-options.ts'
+import { addCaTrustOptions, addOptionWithEnvFallback } from './connection-options.ts'
 
 export interface MirrorFlags {
   readonly mirror?: string
@@ -24,15 +24,15 @@ export function addMirrorOptions(
   tokenFileHelp = 'a file with the token, instead of TERRAMIRROR_TOKEN',
 ): Command {
   const add = (flags: string, description: string, variable: string): void => {
-    addVariableOption(command, flags, description, variable)
+    addOptionWithEnvFallback(command, flags, description, variable)
   }
   add(
     '--mirror <url>',
-    `a team's mirror; default: ${findDefaultUrl() ?? 'that of "login", else the built-in one'}`,
+    `a team's mirror; default: ${findDefaultMirrorUrl() ?? 'that of "login", else the built-in one'}`,
     'TERRAMIRROR_URL',
   )
   command.option('--local', "use the built-in mirror instead of a team's")
-  addTrustOptions(command)
+  addCaTrustOptions(command)
   add('--token-file <file>', tokenFileHelp, 'TERRAMIRROR_TOKEN_FILE')
   add(
     '--audience <text>',
@@ -45,7 +45,7 @@ export function addMirrorOptions(
 /** The mirror that a command would use. `source` says what named it, for messages. */
 export type MirrorChoice =
   | { readonly kind: 'builtIn'; readonly isImplied: boolean }
-  | { readonly kind: 'session'; readonly source: string; readonly session: Session }
+  | { readonly kind: 'session'; readonly source: string; readonly session: ExecSession }
   | {
       readonly kind: 'team'
       readonly source: string
@@ -54,7 +54,7 @@ export type MirrorChoice =
       readonly options: Omit<MirrorFlags, 'mirror' | 'local'>
     }
 
-type NamedMirror = OpenMirror & Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied'>
+type NamedMirror = ConnectedMirror & Pick<ExecSessionSettings, 'name' | 'baseUrl' | 'isImplied'>
 
 /**
  * Chooses the mirror that the options name. Inside an `exec`, that is the mirror of the `exec`, unless a flag names
@@ -63,18 +63,18 @@ type NamedMirror = OpenMirror & Pick<SessionSettings, 'name' | 'baseUrl' | 'isIm
  */
 export async function chooseMirror(command: Command): Promise<MirrorChoice> {
   const { mirror: named, local, ...options } = command.opts<MirrorFlags>()
-  const mirror = named ?? findDefaultUrl()
+  const mirror = named ?? findDefaultMirrorUrl()
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
-  const session = local ? undefined : await Session.find()
+  const session = local ? undefined : await ExecSession.find()
   if (session !== undefined) {
     // The `exec` has removed its token from the environment, so only it can sign in to its mirror.
-    const hasToken = !!(options.tokenFile || process.env[TOKEN_VARIABLE])
+    const hasToken = !!(options.tokenFile || process.env[TOKEN_ENV_VARIABLE])
     if (!isFlag || (named && !hasToken && parseBaseUrl(named, '--mirror').href === session.settings.baseUrl))
       return { kind: 'session', source: 'the enclosing exec', session }
   }
   if (local || !mirror) return { kind: 'builtIn', isImplied: !local }
   const option = isFlag ? '--mirror' : 'TERRAMIRROR_URL'
-  const source = named ? option : readLoginUrl() ? 'your last login' : 'the installation of this command'
+  const source = named ? option : readLastLoginMirrorUrl() ? 'your last login' : 'the installation of this command'
   return { kind: 'team', source, url: parseBaseUrl(mirror, option), isDefault: !named, options }
 }
 
@@ -82,7 +82,7 @@ export async function chooseMirror(command: Command): Promise<MirrorChoice> {
  * Opens the result of `chooseMirror`.
  * @throws CommandError for a usage error; the same errors as `openMirror`
  */
-export async function openMirrorFor(command: Command): Promise<NamedMirror> {
+export async function openMirrorForCommand(command: Command): Promise<NamedMirror> {
   return await openChosenMirror(await chooseMirror(command))
 }
 
@@ -90,7 +90,7 @@ export async function openMirrorFor(command: Command): Promise<NamedMirror> {
  * `name` is for messages.
  * @throws the same errors as `openMirror`
  */
-export async function openChosenMirror(choice: MirrorChoice, warn?: Warn): Promise<NamedMirror> {
+export async function openChosenMirror(choice: MirrorChoice, warn?: WarningCallback): Promise<NamedMirror> {
   if (choice.kind === 'session') {
     const { name, baseUrl, isImplied } = choice.session.settings
     return { ...(await choice.session.openMirror()), name, baseUrl, isImplied }
@@ -101,14 +101,18 @@ export async function openChosenMirror(choice: MirrorChoice, warn?: Warn): Promi
   }
   const { url, options, isDefault } = choice
   const opening = openMirror({ ...options, url }, warn)
-  const opened = await (isDefault ? explainDefault(opening, '--local uses the built-in mirror instead.') : opening)
+  const opened = await (isDefault
+    ? withDefaultMirrorHint(opening, '--local uses the built-in mirror instead.')
+    : opening)
   return { ...opened, name: url.host, baseUrl: url.href }
 }
 
 /** If `work` with the default mirror fails, adds to the message where that default came from, and `remedy`. */
-export function explainDefault<T>(work: Promise<T>, remedy: string): Promise<T> {
+export function withDefaultMirrorHint<T>(work: Promise<T>, remedy: string): Promise<T> {
   return work.catch((error: Error) => {
-    const reason = readLoginUrl() ? 'you logged in to it, until "terramirror logout"' : 'it installed this command'
+    const reason = readLastLoginMirrorUrl()
+      ? 'you logged in to it, until "terramirror logout"'
+      : 'it installed this command'
     error.message += `\nThis mirror is the default because ${reason}. ${remedy}`
     throw error
   })

@@ -5,7 +5,7 @@ import { delimiter, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { isatty } from 'node:tty'
-import { listInheritedStdio, spawnInheriting } from '../../base/runtime/inheritance.ts'
+import { listInheritedStdio, spawnPreservingEnv } from '../../base/runtime/inheritance.ts'
 import { resolveWindowsCommand } from './windows-command.ts'
 
 /** The signals that callers send and that end a process by default. */
@@ -15,7 +15,7 @@ const SIGNALS: readonly NodeJS.Signals[] =
     : ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']
 
 /** How a command ended: with an exit code, or by a signal. */
-export type Ending = number | NodeJS.Signals
+export type CommandExitStatus = number | NodeJS.Signals
 
 type SignalProbe = ChildProcessByStdio<Writable, Readable, null>
 
@@ -45,13 +45,17 @@ export class CommandRunner implements Disposable {
    * its standard output, and it has no standard input or error.
    * @throws the system error if it cannot be started
    */
-  async run(argv: readonly string[], env: NodeJS.ProcessEnv, onLine?: (line: string) => void): Promise<Ending> {
+  async run(
+    argv: readonly string[],
+    env: NodeJS.ProcessEnv,
+    onLine?: (line: string) => void,
+  ): Promise<CommandExitStatus> {
     if (this.interrupted.aborted) return this.interrupted.reason as NodeJS.Signals
     const [program = '', ...args] = this.#ignoresHangup ? ['nohup', ...argv] : argv
     const windows = process.platform === 'win32' ? resolveWindowsCommand(argv, env) : undefined
     const { file, args: rest, ...quoting } = windows ?? { file: program, args }
     const stdio = onLine ? (['ignore', 'pipe', 'ignore'] as const) : listInheritedStdio()
-    const child = spawnInheriting(file, rest, { ...quoting, env, stdio })
+    const child = spawnPreservingEnv(file, rest, { ...quoting, env, stdio })
     if (onLine && child.stdout) createInterface(child.stdout).on('line', onLine)
     this.#child = child
     this.#signalProbe = startSignalProbe(child)

@@ -1,21 +1,21 @@
 import { parseJsonObject } from '../../base/json.ts'
-import { type ClientSettings, readClientSettings } from '../../terraform/hcl/client-settings.ts'
-import { createArgument, createBlock, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
+import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/client-settings.ts'
+import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
-import { readMap, readTexts } from '../../terraform/hcl/hcl1-values.ts'
-import { formatPattern, parsePattern } from '../../terraform/hcl/provider-patterns.ts'
-import { CLIENTS, type Client } from '../../terraform/protocol/client-configuration.ts'
+import { readHcl1Map, readHcl1StringList } from '../../terraform/hcl/hcl1-values.ts'
+import { formatInstallationPattern, parseInstallationPattern } from '../../terraform/hcl/provider-patterns.ts'
+import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { displayHostname, type Hostname } from '../../terraform/protocol/hostname.ts'
 import { readRegistryTokens } from '../registry-tokens.ts'
 import { discoverServices } from './service-discovery.ts'
-import type { Session, SessionSettings } from './session.ts'
+import type { ExecSession, ExecSessionSettings } from './session.ts'
 
 const DISCOVERY_LIMIT_MS = 3_000
 
-export interface Redirection {
-  readonly client: Client
-  readonly session: Pick<Session, 'loadResult' | 'storeResult'> & {
-    readonly settings: Pick<SessionSettings, 'url' | 'origins' | 'isImplied'>
+export interface CliRedirectionParts {
+  readonly client: TerraformOrTofu
+  readonly session: Pick<ExecSession, 'loadResult' | 'storeResult'> & {
+    readonly settings: Pick<ExecSessionSettings, 'url' | 'origins' | 'isImplied'>
   }
   /** The environment of the client. */
   readonly env: NodeJS.ProcessEnv
@@ -31,19 +31,19 @@ export interface Redirection {
  */
 export async function redirectCliConfiguration(
   user: readonly Hcl1Item[],
-  redirection: Redirection,
+  redirection: CliRedirectionParts,
 ): Promise<Hcl1Item[]> {
   const { client, session, env } = redirection
   const { isImplied } = session.settings
-  const settings = readClientSettings(formatHcl1(user), client)
+  const settings = parseCliConfig(formatHcl1(user), client)
   const origins = (session.settings.origins as Hostname[]).filter(
-    (origin) => !isImplied || !hasOwnMirror(origin, settings, env),
+    (origin) => !isImplied || !hasUserHostOverride(origin, settings, env),
   )
   const kept = user.flatMap((item) => {
     const name = item.keys[0]?.toLowerCase()
     if (name === 'provider_installation' && !isImplied) return [redirectInstallation(item, client, origins)]
     if (name !== 'host') return [item]
-    return readMap({ kind: 'object', items: [item], line: 0 }, 'host')
+    return readHcl1Map({ kind: 'object', items: [item], line: 0 }, 'host')
       .filter(({ text }) => !origins.some((origin) => isLabelOf(origin, text)))
       .map(({ text, value }) => ({ ...item, keys: ['host', text], value }))
   })
@@ -51,39 +51,39 @@ export async function redirectCliConfiguration(
 }
 
 /** Whether the user's `host` block replaces a public registry. The built-in mirror serves others only on request. */
-export function hasOwnMirror(origin: Hostname, { hosts }: ClientSettings, env: NodeJS.ProcessEnv): boolean {
+export function hasUserHostOverride(origin: Hostname, { hosts }: ParsedCliConfig, env: NodeJS.ProcessEnv): boolean {
   return isPublicRegistry(origin) && !isTerragruntCache(env) && hosts.some(({ label }) => isLabelOf(origin, label))
 }
 
 /** A remote mirror would get requests before the `host` block, so the redirected origins move to `direct`. */
-function redirectInstallation(block: Hcl1Item, client: Client, origins: readonly Hostname[]): Hcl1Item {
+function redirectInstallation(block: Hcl1Item, client: TerraformOrTofu, origins: readonly Hostname[]): Hcl1Item {
   if (block.value.kind !== 'object') return block
   const methods = block.value.items.flatMap((method) => {
     const { keys, value } = method
     if (value.kind !== 'object' || !['network_mirror', 'oci_mirror'].includes(keys[0] ?? '')) return [method]
     const [include = [], exclude = []] = ['include', 'exclude'].map((name) =>
-      readTexts(value, name).map(({ text }) => text),
+      readHcl1StringList(value, name).map(({ text }) => text),
     )
     const taken = (include.length === 0 ? ['*/*/*'] : include).flatMap((text) => {
-      const pattern = parsePattern(text, CLIENTS[client].registry)
+      const pattern = parseInstallationPattern(text, TERRAFORM_CLIS[client].registry)
       if (typeof pattern === 'string') return []
       const hosts = origins.filter((origin) => ['*', origin].includes(pattern.hostname))
-      return hosts.map((hostname) => formatPattern({ ...pattern, hostname }))
+      return hosts.map((hostname) => formatInstallationPattern({ ...pattern, hostname }))
     })
     if (taken.length === 0) return [method]
     const rest = value.items.filter((item) => item.keys[0]?.toLowerCase() !== 'exclude')
     return [
-      createBlock(['direct'], [createArgument('include', taken), createArgument('exclude', exclude)]),
-      createBlock(keys, [...rest, createArgument('exclude', [...exclude, ...taken])]),
+      createHcl1Block(['direct'], [createHcl1Argument('include', taken), createHcl1Argument('exclude', exclude)]),
+      createHcl1Block(keys, [...rest, createHcl1Argument('exclude', [...exclude, ...taken])]),
     ]
   })
-  return createBlock(block.keys, methods)
+  return createHcl1Block(block.keys, methods)
 }
 
 async function createHostBlock(
   origin: Hostname,
-  settings: ClientSettings,
-  redirection: Redirection,
+  settings: ParsedCliConfig,
+  redirection: CliRedirectionParts,
 ): Promise<Hcl1Item> {
   const { session, env } = redirection
   const given = await findOtherServices(origin, settings, redirection)
@@ -94,8 +94,8 @@ async function createHostBlock(
       (isTerragruntCache(env) && given['providers.v1']) || `${session.settings.url}v1/providers/${origin}/`,
     'modules.v1': `${session.settings.url}v1/modules/${origin}/`,
   }
-  const items = Object.entries(services).map(([name, url]) => createArgument(name, url))
-  return createBlock(['host', displayHostname(origin)], [createBlock(['services'], items)])
+  const items = Object.entries(services).map(([name, url]) => createHcl1Argument(name, url))
+  return createHcl1Block(['host', displayHostname(origin)], [createHcl1Block(['services'], items)])
 }
 
 /**
@@ -104,8 +104,8 @@ async function createHostBlock(
  */
 async function findOtherServices(
   origin: Hostname,
-  { hosts, credentials, hasCredentialsHelper }: ClientSettings,
-  { session, env, warn }: Redirection,
+  { hosts, credentials, hasCredentialsHelper }: ParsedCliConfig,
+  { session, env, warn }: CliRedirectionParts,
 ): Promise<Record<string, string>> {
   const own = hosts.filter(({ label }) => isLabelOf(origin, label))
   if (own.length > 0)
@@ -125,7 +125,10 @@ async function findOtherServices(
   return services
 }
 
-async function discoverOtherServices(origin: Hostname, warn: Redirection['warn']): Promise<Record<string, string>> {
+async function discoverOtherServices(
+  origin: Hostname,
+  warn: CliRedirectionParts['warn'],
+): Promise<Record<string, string>> {
   try {
     const { services } = await discoverServices(origin, AbortSignal.timeout(DISCOVERY_LIMIT_MS))
     const { 'providers.v1': _, ...others } = services
@@ -143,7 +146,7 @@ function isTerragruntCache(env: NodeJS.ProcessEnv): boolean {
 }
 
 function isPublicRegistry(origin: Hostname): boolean {
-  return Object.values(CLIENTS).some(({ registry }) => registry === origin)
+  return Object.values(TERRAFORM_CLIS).some(({ registry }) => registry === origin)
 }
 
 function isLabelOf(origin: Hostname, label: string): boolean {

@@ -2,11 +2,14 @@ import { isUtf8 } from 'node:buffer'
 import { readFile } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { CommandError } from '../../command-line/command-error.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import type { Ending } from './child-process.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import type { CommandExitStatus } from './child-process.ts'
 
 /** Makes this process exit the way the command did, or the way a shell would if the command cannot start. */
-export async function endLike([program, ...args]: readonly string[], run: () => Promise<Ending>): Promise<void> {
+export async function propagateExitStatus(
+  [program, ...args]: readonly string[],
+  run: () => Promise<CommandExitStatus>,
+): Promise<void> {
   if (
     args.some((arg) => arg.includes('\uFFFD')) &&
     !isUtf8(await readFile('/proc/self/cmdline').catch(() => Buffer.of()))
@@ -18,7 +21,7 @@ export async function endLike([program, ...args]: readonly string[], run: () => 
     const advice = /^(?:terraform|tofu|terragrunt)$/.test(program ?? '')
       ? `. Add it to your PATH, or run "terramirror install ${program}@VERSION"`
       : ''
-    note(isMissing ? `${program}: command not found${advice}` : `cannot run ${program} (${error.code})`)
+    printNotice(isMissing ? `${program}: command not found${advice}` : `cannot run ${program} (${error.code})`)
     return isMissing ? 127 : 126
   })
   process.exitCode = typeof exitStatus === 'number' ? exitStatus : 128 + constants.signals[exitStatus]

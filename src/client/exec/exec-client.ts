@@ -1,10 +1,10 @@
 import { CommandError } from '../../command-line/command-error.ts'
-import { reportFailure } from '../../command-line/report-failure.ts'
-import { note } from '../../command-line/terminal/output.ts'
+import { printCommandFailure } from '../../command-line/report-failure.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import { CommandRunner } from './child-process.ts'
-import { endLike } from './end-like.ts'
-import { identifyClient, runClient } from './run-client.ts'
-import { NODE_OPTIONS_VARIABLE, Session } from './session.ts'
+import { propagateExitStatus } from './end-like.ts'
+import { identifyTerraformClient, runRedirectedClient } from './run-client.ts'
+import { ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 
 /**
  * `terramirror exec-client SESSION CLIENT ARGUMENTS…`. A shim calls it for Terragrunt, or if the client will download
@@ -14,18 +14,18 @@ import { NODE_OPTIONS_VARIABLE, Session } from './session.ts'
 const [directory, ...argv] = process.argv.slice(3)
 process.stderr.on('error', () => undefined)
 
-await endLike(argv, async () => {
+await propagateExitStatus(argv, async () => {
   using runner = new CommandRunner()
-  const { [NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
+  const { [SAVED_NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
   const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
-  const client = identifyClient(argv[0] ?? '')
-  const session = await Session.find(directory)
+  const client = identifyTerraformClient(argv[0] ?? '')
+  const session = await ExecSession.find(directory)
   if (!session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
   if (!client) return await (await import('./run-terragrunt.ts')).runTerragrunt(argv, { session, runner, env })
   // The client itself reports a mirror that cannot be reached.
   using mirror = await session.openMirror().catch(() => undefined)
-  return await runClient(client, argv, { session, mirror, runner, env, warn: note })
+  return await runRedirectedClient(client, argv, { session, mirror, runner, env, warn: printNotice })
 }).catch((error: unknown) => {
   process.exitCode = 1
-  reportFailure(error)
+  printCommandFailure(error)
 })

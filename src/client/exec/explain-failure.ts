@@ -1,23 +1,27 @@
 import { relative } from 'node:path'
 import { z } from 'zod'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { attempt, messageOf } from '../../base/errors.ts'
+import { getErrorMessage, tryOrUndefined } from '../../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../../base/json.ts'
-import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
-import { findKind, SYNTAX } from '../../terraform/protocol/item-address.ts'
-import { EXPLAIN_PATH, EXPLAIN_REF_PATH, nameNearestVersions } from '../../terraform/protocol/missing-version.ts'
+import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
+import { detectItemKind, ITEM_ADDRESS_SYNTAX } from '../../terraform/protocol/item-address.ts'
+import {
+  EXPLAIN_GIT_REF_PATH,
+  EXPLAIN_VERSION_PATH,
+  formatNearestVersions,
+} from '../../terraform/protocol/missing-version.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions } from '../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
-  lowestMatching,
-  newestMatching,
+  lowestPossibleVersion,
+  newestMatchingVersion,
   parseModuleVersionConstraint,
   parseVersionConstraint,
 } from '../../terraform/protocol/versions/version-constraint.ts'
-import { readBody } from '../http-request.ts'
+import { readSmallBody } from '../http-request.ts'
 import type { Forwarder } from './forwarder.ts'
-import { mergeNeeds, type Need, type Traffic } from './traffic.ts'
+import { type ExecTrafficRecorder, type InitRequirement, mergeInitRequirements } from './traffic.ts'
 
 const TIMEOUT_MS = 5_000
 const CONCURRENCY = 6
@@ -39,16 +43,20 @@ const versionListSchema = z.union([
  * Queries the mirror about the requirements of failed clients, which also notifies its operator. Adds each cause to
  * `traffic`. Never rejects.
  */
-export async function explainFailure(traffic: Traffic, forwarder: Forwarder, interrupted: AbortSignal): Promise<void> {
+export async function explainInitFailure(
+  traffic: ExecTrafficRecorder,
+  forwarder: Forwarder,
+  interrupted: AbortSignal,
+): Promise<void> {
   const signal = AbortSignal.any([interrupted, AbortSignal.timeout(TIMEOUT_MS)])
   const get: GetJson = async (path) => {
     signal.throwIfAborted()
     const response = await forwarder.request(path, { signal })
-    return parseJsonObject(await readBody(response, new URL(forwarder.url))) ?? {}
+    return parseJsonObject(await readSmallBody(response, new URL(forwarder.url))) ?? {}
   }
   const limit = new ConcurrencyLimit(CONCURRENCY)
   const failures: unknown[] = []
-  const findCauses = async (requirements: readonly Need[]) => {
+  const findCauses = async (requirements: readonly InitRequirement[]) => {
     const found = requirements.map(async (requirement) => {
       const cause = await limit
         .run(() => findCause(requirement, get))
@@ -60,7 +68,7 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
   const causes = await findCauses(traffic.listRequirements())
   // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
   const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
-  const next = mergeNeeds(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
+  const next = mergeInitRequirements(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
   causes.push(...(await findCauses(next)).filter(needsTransfer))
   // A constraint and the version that the client chose for it can have the same cause.
   for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {
@@ -69,47 +77,49 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
     const files = new Set([first, ...others].flatMap((each) => each.places ?? []))
     const where = Array.from(files, (file) => relative('.', file)).join(', ')
     const remedy =
-      where.includes(LOCK_FILE) && cause.includes('VERSION_NOT_FOUND')
+      where.includes(LOCK_FILE_NAME) && cause.includes('VERSION_NOT_FOUND')
         ? '; "init -upgrade" selects another version'
         : ''
     traffic.addExplanation(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
   }
   if (failures.length === 0 || interrupted.aborted) return
-  const reason = signal.aborted ? `it did not respond within ${TIMEOUT_MS / 1_000} s` : messageOf(failures[0])
+  const reason = signal.aborted ? `it did not respond within ${TIMEOUT_MS / 1_000} s` : getErrorMessage(failures[0])
   traffic.addExplanation('', `could not check whether the mirror has everything that the command needed: ${reason}`)
 }
 
 /** Undefined if the mirror has the item for this caller. */
 async function findCause(
-  { address, version, directory, platform = '', hashes = [] }: Need,
+  { address, version, directory, platform = '', hashes = [] }: InitRequirement,
   get: GetJson,
 ): Promise<string | undefined> {
   const called = directory ? { directory } : {}
   if (isRepositoryName(address)) {
     const response = await get(
-      `${EXPLAIN_REF_PATH}?${new URLSearchParams({ repository: address, ref: version, ...called })}`,
+      `${EXPLAIN_GIT_REF_PATH}?${new URLSearchParams({ repository: address, ref: version, ...called })}`,
     )
     if (response.code !== 'INVALID_ADDRESS') return readCause(response)
     return `the mirror cannot check the ref ${version} of ${address}, because its name has unusual characters. If git did not find that ref on a sealed mirror, ask the mirror's operator to import a newer copy.`
   }
-  const kind = findKind(address) ?? 'provider'
+  const kind = detectItemKind(address) ?? 'provider'
   const parse = kind === 'module' ? parseModuleVersionConstraint : parseVersionConstraint
-  const constraint = version === '' ? ANY_VERSION : attempt(() => parse(version))
+  const constraint = version === '' ? ANY_VERSION : tryOrUndefined(() => parse(version))
   if (constraint === undefined) return undefined
-  if (lowestMatching(constraint) === undefined)
+  if (lowestPossibleVersion(constraint) === undefined)
     return `no version of ${address} can satisfy all of its constraints: ${version}. The mirror is not the cause.`
 
   const path = encodeURI(address)
   const query = new URLSearchParams({ version, platform, ...called })
   for (const hash of hashes.length > MAX_HASHES ? [] : hashes) query.append('hash', hash)
-  const response = await get(`${EXPLAIN_PATH}${path}?${query}`)
+  const response = await get(`${EXPLAIN_VERSION_PATH}${path}?${query}`)
   if (response.code !== 'ROUTE_NOT_FOUND') return readCause(response)
 
   // An older mirror has only the list. If that fails too, the summary has the error that the client got.
   const { data } = versionListSchema.safeParse(await get(`v1/${kind}s/${path}/versions`))
-  const versions = sortVersions(data?.versions.flatMap((each) => SYNTAX[kind].parseVersion(each.version) ?? []) ?? [])
-  if (data === undefined || newestMatching(versions, constraint) !== undefined) return undefined
-  const offer = nameNearestVersions(versions, constraint)
+  const versions = sortVersions(
+    data?.versions.flatMap((each) => ITEM_ADDRESS_SYNTAX[kind].parseVersion(each.version) ?? []) ?? [],
+  )
+  if (data === undefined || newestMatchingVersion(versions, constraint) !== undefined) return undefined
+  const offer = formatNearestVersions(versions, constraint)
   return `${address} ${version || '(any release)'} is not available at this mirror, which offers ${offer}. Check the version, or ask the mirror's operator.`
 }
 

@@ -4,15 +4,15 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage, type Serv
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { parseJsonObject } from '../../base/json.ts'
-import { ERROR_CODE_HEADER, UNFETCHABLE } from '../../terraform/protocol/client-profile.ts'
-import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
-import { type HttpRequest, readBody } from '../http-request.ts'
-import { type OpenMirror, OWN_USER_AGENT } from '../mirror-connection.ts'
-import type { MirrorResponse } from '../resumed-response.ts'
-import { SECRET_HEADER } from './git-configuration.ts'
+import { ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../terraform/protocol/client-profile.ts'
+import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
+import { type ClientHttpRequest, readSmallBody } from '../http-request.ts'
+import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-connection.ts'
+import type { MirrorResponseStream } from '../resumed-response.ts'
+import { FORWARDER_SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
-import { findLocatedModule, findRepository, GIT_REFS } from './request-paths.ts'
-import type { Traffic } from './traffic.ts'
+import { findRequestedRepository, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
+import type { ExecTrafficRecorder } from './traffic.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =
@@ -29,7 +29,7 @@ export interface Forwarder extends Disposable {
   /** Gets the location of each registry module before the client does. */
   onLocation?: (address: string, location: string) => Promise<void>
   /** Sends a request of our own the same way as a client's. See `MirrorConnection.request`. */
-  request(path: string, request: HttpRequest): Promise<MirrorResponse>
+  request(path: string, request: ClientHttpRequest): Promise<MirrorResponseStream>
 }
 
 /** One request to the forwarder. */
@@ -43,14 +43,14 @@ interface Exchange {
 }
 
 interface ForwardParts {
-  readonly mirror: OpenMirror
+  readonly mirror: ConnectedMirror
   readonly fallback: RegistryFallback
-  readonly traffic: Traffic
+  readonly traffic: ExecTrafficRecorder
   readonly forwarder: Forwarder
 }
 
 /** Starts the forwarder, which adds the CA and the token that the command does not have. */
-export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Promise<Forwarder> {
+export async function startForwarder(mirror: ConnectedMirror, traffic: ExecTrafficRecorder): Promise<Forwarder> {
   const secret = randomBytes(24).toString('hex')
   const isSecret = (text: unknown): boolean => isSameSecret(text, secret)
   const fallback = new RegistryFallback(mirror)
@@ -58,7 +58,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     const [first = '', ...rest] = (incoming.url ?? '').slice(1).split('/')
     const isInPath = isSecret(first)
     // Git repeats the header for each condition that includes its rules.
-    if (!isInPath && !isSecret(incoming.headersDistinct[SECRET_HEADER]?.[0]))
+    if (!isInPath && !isSecret(incoming.headersDistinct[FORWARDER_SECRET_HEADER]?.[0]))
       return void outgoing.writeHead(403, { connection: 'close' }).end()
     const path = (isInPath ? rest : [first, ...rest]).join('/')
     const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`
@@ -99,31 +99,38 @@ async function forward(exchange: Exchange, parts: ForwardParts): Promise<void> {
 
 /** False for the requests of Terramirror's own commands. */
 function isFromClient({ incoming }: Exchange): boolean {
-  return incoming.headers['user-agent'] !== OWN_USER_AGENT
+  return incoming.headers['user-agent'] !== CLIENT_COMMAND_USER_AGENT
 }
 
-function getStatus({ statusCode = 502 }: MirrorResponse): number {
+function getStatus({ statusCode = 502 }: MirrorResponseStream): number {
   return statusCode
 }
 
 /** Undefined unless this is a git request that must go to the host instead of the mirror. */
-function findGitBypass(path: string, { profile }: OpenMirror): { reason?: string } | undefined {
-  const repository = findRepository(path)
-  if (!repository) return GIT_REFS.test(path) ? { reason: 'a mirror cannot serve that name' } : undefined
-  if (!matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return {}
+function findGitBypass(path: string, { profile }: ConnectedMirror): { reason?: string } | undefined {
+  const repository = findRequestedRepository(path)
+  if (!repository) return GIT_INFO_REFS_PATTERN.test(path) ? { reason: 'a mirror cannot serve that name' } : undefined
+  if (!matchesRepositoryPatterns(profile.git[repository.host]?.include ?? [], repository)) return {}
   return path.endsWith('=git-receive-pack') ? { reason: 'a push' } : undefined
 }
 
-function redirectToGitHost({ path, outgoing }: Exchange, traffic: Traffic, reason: string | undefined): void {
-  const repository = findRepository(path)
-  traffic.recordBypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
+function redirectToGitHost(
+  { path, outgoing }: Exchange,
+  traffic: ExecTrafficRecorder,
+  reason: string | undefined,
+): void {
+  const repository = findRequestedRepository(path)
+  traffic.recordBypass(
+    repository ? `${repository.host}/${repository.path}` : path.replace(GIT_INFO_REFS_PATTERN, '$1/$2'),
+    reason,
+  )
   outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
 }
 
 function requestFromMirror(
   { path, incoming, outgoing }: Exchange,
   fallback: RegistryFallback,
-): Promise<MirrorResponse> {
+): Promise<MirrorResponseStream> {
   const clientGone = new AbortController()
   outgoing.once('close', () => outgoing.writableFinished || clientGone.abort())
   const { method } = incoming
@@ -134,26 +141,30 @@ function requestFromMirror(
   return fallback.request(path, { method, headers, body, signal: clientGone.signal }, incoming.headers.authorization)
 }
 
-async function relaySuccess(exchange: Exchange, response: MirrorResponse, forwarder: Forwarder): Promise<void> {
+async function relaySuccess(exchange: Exchange, response: MirrorResponseStream, forwarder: Forwarder): Promise<void> {
   const { base, path, incoming, outgoing } = exchange
   const status = getStatus(response)
   if (isFromClient(exchange) && status === 200 && incoming.method === 'GET' && DOWNLOAD_METADATA.test(path)) {
-    const metadata = resolveLinks(await readBody(response, new URL(base)), base + path)
+    const metadata = resolveLinks(await readSmallBody(response, new URL(base)), base + path)
     return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
   }
-  const module = findLocatedModule(path)
+  const module = parseModuleDownloadPath(path)
   if (module) await forwarder.onLocation?.(module, String(response.headers['x-terraform-get'] ?? ''))
   outgoing.writeHead(status, pick(response.headers, RESPONSE_HEADERS))
   await pipeline(response, outgoing)
 }
 
 /** Sends the client to the origin where that is allowed. Otherwise records the error and passes it on. */
-async function handleErrorResponse(exchange: Exchange, response: MirrorResponse, parts: ForwardParts): Promise<void> {
+async function handleErrorResponse(
+  exchange: Exchange,
+  response: MirrorResponseStream,
+  parts: ForwardParts,
+): Promise<void> {
   const { base, path, incoming, outgoing } = exchange
   const { mirror, fallback, traffic } = parts
-  const text = await readBody(response, new URL(base))
+  const text = await readSmallBody(response, new URL(base))
   const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
-  if (findRepository(path) && (mirror.isBuiltIn || UNFETCHABLE.test(code)))
+  if (findRequestedRepository(path) && (mirror.isBuiltIn || UNFETCHABLE_REPOSITORY_CODES.test(code)))
     return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
   const redirect = isFromClient(exchange) ? await fallback.findOriginRedirect(path, code) : undefined
   if (redirect !== undefined) {

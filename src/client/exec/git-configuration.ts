@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
-import { listGitPrefixes } from '../../terraform/protocol/git-rules.ts'
+import { listGitUrlPrefixes } from '../../terraform/protocol/git-rules.ts'
 
 /** Git sends the secret in a header, because other users can read its URL in the process arguments. */
-export const SECRET_HEADER = 'terramirror-forwarder'
+export const FORWARDER_SECRET_HEADER = 'terramirror-forwarder'
 
 /** URLs that begin with `prefix` may be served below `target`. */
 export interface GitRoute {
@@ -14,7 +14,7 @@ export interface GitRoute {
   readonly wholeHost?: string | undefined
 }
 
-export interface GitSettings {
+export interface GitForwardingSettings {
   readonly url: string
   readonly secret: string
   readonly routes: readonly GitRoute[]
@@ -25,7 +25,7 @@ export type GitConfiguration = readonly (readonly [key: string, value: string])[
 
 /** The routes to the forwarder at `url`, longest prefix first. */
 export function listGitRoutes({ git }: ClientProfile, url: string, isBuiltIn: boolean): GitRoute[] {
-  const routes = listGitPrefixes(git).flatMap(({ prefix, host, path }) => {
+  const routes = listGitUrlPrefixes(git).flatMap(({ prefix, host, path }) => {
     const starts = (git[host]?.include ?? []).map((pattern) => encodeURI(pattern.replace(/\*.*/, '')))
     const suffixes = [...starts, ...starts.map((start) => start.toLowerCase())].flatMap((start) => {
       if (start.length > path.length) return start.startsWith(path) ? [start.slice(path.length)] : []
@@ -43,7 +43,7 @@ export function listGitRoutes({ git }: ClientProfile, url: string, isBuiltIn: bo
 }
 
 /** What git prints; empty if it fails or is not installed. */
-export function queryGit(args: readonly string[], env: NodeJS.ProcessEnv): string {
+export function readGitOutput(args: readonly string[], env: NodeJS.ProcessEnv): string {
   try {
     return execFileSync('git', args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'], timeout: 30_000 })
   } catch {
@@ -59,7 +59,7 @@ export function parseGitConfiguration(text: string): GitConfiguration {
   })
 }
 
-export function allowsProtocol(
+export function isGitProtocolAllowed(
   name: 'http' | 'ssh',
   user: GitConfiguration,
   { GIT_ALLOW_PROTOCOL: allowed }: NodeJS.ProcessEnv,
@@ -74,7 +74,7 @@ export function allowsProtocol(
  * git to the host, where the user's rules and `http.URL.*` settings no longer apply. So hosts with such settings are
  * omitted.
  */
-export function listSafeRoutes({ routes }: GitSettings, user: GitConfiguration): GitRoute[] {
+export function listRoutesForUnknownGitUrls({ routes }: GitForwardingSettings, user: GitConfiguration): GitRoute[] {
   const settings = user.filter(([key]) => /^(?:url|http)\./.test(key)).map((entry) => entry.join(' '))
   return routes.filter(({ wholeHost }) => !wholeHost || !settings.some((text) => text.includes(wholeHost)))
 }
@@ -82,7 +82,7 @@ export function listSafeRoutes({ routes }: GitSettings, user: GitConfiguration):
 /** A configuration file that makes git fetch by these routes. Pass the same `env` to `includeGitConfiguration`. */
 export function formatGitConfiguration(
   routes: readonly GitRoute[],
-  { url, secret }: GitSettings,
+  { url, secret }: GitForwardingSettings,
   { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
 ): string {
   const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
@@ -90,22 +90,22 @@ export function formatGitConfiguration(
   const proxy =
     new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
   return [
-    ...routes.map(({ prefix, target }) => formatSetting(`url.${target}.insteadOf`, prefix)),
+    ...routes.map(({ prefix, target }) => formatGitSetting(`url.${target}.insteadOf`, prefix)),
     // The forwarder redirects a push to the host, but cannot lead it back to ssh.
     ...routes
       .filter(({ prefix }) => !prefix.startsWith('https:'))
-      .map(({ prefix }) => formatSetting(`url.${prefix}.pushInsteadOf`, prefix)),
-    formatSetting(`http.${url}.proxy`, proxy),
-    formatSetting(`http.${url}.extraHeader`, `${SECRET_HEADER}: ${secret}`),
+      .map(({ prefix }) => formatGitSetting(`url.${prefix}.pushInsteadOf`, prefix)),
+    formatGitSetting(`http.${url}.proxy`, proxy),
+    formatGitSetting(`http.${url}.extraHeader`, `${FORWARDER_SECRET_HEADER}: ${secret}`),
     // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
     ...[...filters].map(([key, command]) =>
-      formatSetting(key, `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`),
+      formatGitSetting(key, `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`),
     ),
   ].join('')
 }
 
 /** The lines of a configuration file for `SECTION.NAME` or `SECTION.SUBSECTION.NAME`. */
-export function formatSetting(key: string, value: string): string {
+export function formatGitSetting(key: string, value: string): string {
   const [, section, subsection, name] = /^(\w+)\.(?:(.*)\.)?(.+)/s.exec(key) ?? []
   return `[${section}${subsection === undefined ? '' : ` ${quote(subsection)}`}]\n\t${name} = ${quote(value)}\n`
 }

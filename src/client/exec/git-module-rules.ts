@@ -2,21 +2,21 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { MODULE_DIRECTORIES, MODULE_WORK_TREES } from '../../terraform/protocol/git-rules.ts'
+import { MODULE_DIRECTORY_GLOBS, MODULE_WORK_TREE_GLOBS } from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
 import {
   addGitParameters,
-  allowsProtocol,
   formatGitConfiguration,
-  formatSetting,
+  formatGitSetting,
   type GitConfiguration,
-  type GitSettings,
+  type GitForwardingSettings,
   includeGitConfiguration,
-  listSafeRoutes,
+  isGitProtocolAllowed,
+  listRoutesForUnknownGitUrls,
   parseGitConfiguration,
-  queryGit,
+  readGitOutput,
 } from './git-configuration.ts'
-import type { Session } from './session.ts'
+import type { ExecSession } from './session.ts'
 
 /*
  * The rules for a git that no shim starts. They apply only where clients and Terragrunt put modules.
@@ -34,20 +34,20 @@ const HELPER_NAME = 'ssh'
  * @returns the variables that apply the rules
  * @throws plain system errors
  */
-export async function writeHelperRules(
-  session: Session,
-  { routes }: GitSettings,
+export async function writeGitRemoteHelperRules(
+  session: ExecSession,
+  { routes }: GitForwardingSettings,
   env: NodeJS.ProcessEnv,
 ): Promise<NodeJS.ProcessEnv> {
   if (routes.length === 0) return {}
-  if (findGitVersionProblem(queryGit(['version'], env))) return {}
-  if (!allowsProtocol(HELPER_NAME, readUserConfiguration(env), env)) return {}
+  if (findGitVersionProblem(readGitOutput(['version'], env))) return {}
+  if (!isGitProtocolAllowed(HELPER_NAME, readUserConfiguration(env), env)) return {}
   const { gitHelperFile, gitSettingsFile } = session
   const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
   const rules = [
-    formatSetting('remote.origin.vcs', HELPER_NAME),
+    formatGitSetting('remote.origin.vcs', HELPER_NAME),
     // Git starts a helper as `git remote-NAME`, so an alias works whatever the PATH is.
-    formatSetting(
+    formatGitSetting(
       `alias.remote-${HELPER_NAME}`,
       `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
     ),
@@ -55,20 +55,22 @@ export async function writeHelperRules(
   await writeFile(gitHelperFile, rules.join(''), { flag: 'wx', mode: 0o644 })
   await chmod(gitHelperFile, 0o644)
   // Not GIT_CONFIG_COUNT, which scripts overwrite with their own settings.
-  return { GIT_CONFIG_PARAMETERS: addGitParameters(listModuleIncludes(session, env), env) }
+  return { GIT_CONFIG_PARAMETERS: addGitParameters(listModuleGitIncludes(session, env), env) }
 }
 
 /** Replaces `writeGitRemoteHelperRules` where no script can run. These rules lead straight to the forwarder. */
-export async function writeStaticRules(
-  { gitConfigFile }: Session,
-  git: GitSettings,
+export async function writeStaticGitRules(
+  { gitConfigFile }: ExecSession,
+  git: GitForwardingSettings,
   env: NodeJS.ProcessEnv,
 ): Promise<NodeJS.ProcessEnv> {
   if (git.routes.length === 0) return {}
   const user = readUserConfiguration(env)
-  if (!allowsProtocol('http', user, env)) return {}
-  await writeFile(gitConfigFile, formatGitConfiguration(listSafeRoutes(git, user), git, { user, env }), { mode: 0o600 })
-  const directories = [...MODULE_DIRECTORIES, ...inDataDirectory('modules', env)]
+  if (!isGitProtocolAllowed('http', user, env)) return {}
+  await writeFile(gitConfigFile, formatGitConfiguration(listRoutesForUnknownGitUrls(git, user), git, { user, env }), {
+    mode: 0o600,
+  })
+  const directories = [...MODULE_DIRECTORY_GLOBS, ...inDataDirectory('modules', env)]
   return includeGitConfiguration(
     gitConfigFile,
     env,
@@ -77,8 +79,8 @@ export async function writeStaticRules(
 }
 
 /** The entries that `writeGitRemoteHelperRules` adds to `GIT_CONFIG_PARAMETERS`, for modules and their submodules. */
-export function listModuleIncludes({ gitHelperFile }: Session, env: NodeJS.ProcessEnv): string[] {
-  return [...MODULE_WORK_TREES, ...inDataDirectory('modules/*', env)]
+export function listModuleGitIncludes({ gitHelperFile }: ExecSession, env: NodeJS.ProcessEnv): string[] {
+  return [...MODULE_WORK_TREE_GLOBS, ...inDataDirectory('modules/*', env)]
     .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])
     .map((directory) => `${includeKey(directory)}=${gitHelperFile}`)
 }
@@ -93,5 +95,5 @@ function inDataDirectory(pattern: string, { TF_DATA_DIR: data }: NodeJS.ProcessE
 
 /** A module does not get the settings of the repository around it, such as the token of a CI job's checkout. */
 function readUserConfiguration(env: NodeJS.ProcessEnv): GitConfiguration {
-  return parseGitConfiguration(queryGit(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
+  return parseGitConfiguration(readGitOutput(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
 }

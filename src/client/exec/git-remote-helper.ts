@@ -1,16 +1,16 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync, statSync } from 'node:fs'
-import { attempt } from '../../base/errors.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
   addGitParameters,
-  allowsProtocol,
-  type GitSettings,
+  FORWARDER_SECRET_HEADER,
+  type GitForwardingSettings,
+  isGitProtocolAllowed,
   parseGitConfiguration,
-  queryGit,
-  SECRET_HEADER,
+  readGitOutput,
 } from './git-configuration.ts'
-import { findServedTarget, needsOtherRefs, parseGitCall } from './git-routing.ts'
+import { needsUnmirroredRefs, parseGitArguments, probeForwarderGitUrl } from './git-routing.ts'
 
 /**
  * `git-remote-helper SETTINGS_FILE ALIAS_PID REMOTE URL`. A git without a shim runs this when it connects to a module's
@@ -42,26 +42,26 @@ process.stdin.pipe(socket).pipe(process.stdout)`
 
 const { env } = process
 const [, , settingsFile = '', aliasPid = '', remote = '', url = ''] = process.argv
-const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], env))
+const user = parseGitConfiguration(readGitOutput(['config', '--list', '--null'], env))
 const values = new Map(user)
 
 process.stdout.write(((await connectToForwarder()) ?? connectToHost()).join('\n'))
 
 async function connectToForwarder(): Promise<string[] | undefined> {
   // Another user cannot read the settings.
-  const settings = attempt(() => JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings)
-  if (settings === undefined || !isDownload() || !allowsProtocol('http', user, env)) return undefined
-  const target = await findServedTarget(url, settings)
+  const settings = tryOrUndefined(() => JSON.parse(readFileSync(settingsFile, 'utf8')) as GitForwardingSettings)
+  if (settings === undefined || !isDownload() || !isGitProtocolAllowed('http', user, env)) return undefined
+  const target = await probeForwarderGitUrl(url, settings)
   if (target === undefined) return undefined
   const section = `http.${settings.url}`
-  const added = [`${section}.proxy=`, `${section}.extraHeader=${SECRET_HEADER}: ${settings.secret}`]
+  const added = [`${section}.proxy=`, `${section}.extraHeader=${FORWARDER_SECRET_HEADER}: ${settings.secret}`]
   return [`export GIT_CONFIG_PARAMETERS=${shellQuote(addGitParameters(added, env))}`, startHelper('http', target)]
 }
 
 /** A remote helper must choose its connection before git tells it whether to fetch or to push. */
 function isDownload(): boolean {
-  const { command, args } = parseGitCall(readParentCommand(aliasPid).slice(1))
-  return (command === 'clone' || command === 'fetch') && !needsOtherRefs(args)
+  const { command, args } = parseGitArguments(readParentCommand(aliasPid).slice(1))
+  return (command === 'clone' || command === 'fetch') && !needsUnmirroredRefs(args)
 }
 
 /** Empty if the system does not expose it. */
@@ -86,7 +86,7 @@ function connectToHost(): string[] {
   const [, scheme] = /^([\w+.-]+):\/\//.exec(url) ?? []
   if (scheme === 'http' || scheme === 'https') return [startHelper(scheme, url)]
 
-  const parsed = queryGit(['fetch-pack', '--diag-url', url], env)
+  const parsed = readGitOutput(['fetch-pack', '--diag-url', url], env)
   const field = (name: string): string => new RegExp(`^Diag: ${name}=(.*)`, 'm').exec(parsed)?.[1] ?? ''
   const [protocol, host, path] = [field('protocol'), field('userandhost'), field('path')]
   const begin = [
@@ -99,7 +99,7 @@ function connectToHost(): string[] {
   // Git rejects a malformed URL here, and a protocol that is forbidden, as most are for submodules.
   const check = `git ls-remote -- ${shellQuote(url)} HEAD </dev/null >/dev/null || exit`
   if (protocol === '' && scheme !== undefined) return [check, startHelper(scheme, url)]
-  if (protocol === 'file' && !attempt(() => statSync(path).isFile()))
+  if (protocol === 'file' && !tryOrUndefined(() => statSync(path).isFile()))
     return [check, ...begin, `exec /bin/sh -c "$service "${shellQuote(shellQuote(path))}`]
   // For git:// and bundles, git has no program that could take over the connection, so a fetch reads a copy.
   const push = [process.execPath, '-e', PUSH_TO_DAEMON, '--', field('hostandport'), path].map(shellQuote).join(' ')

@@ -1,32 +1,40 @@
 import { once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import { REVALIDATE_HEADER } from '../../terraform/protocol/git-rules.ts'
-import { type GitSettings, SECRET_HEADER } from './git-configuration.ts'
+import { FORWARDER_SECRET_HEADER, type GitForwardingSettings } from './git-configuration.ts'
 
 /*
  * Decides whether the mirror serves a call of git. The shim and the remote helper share this decision.
  */
 
 /** Git's own options whose value may be the next argument. */
-export const WITH_VALUE = ['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source']
+export const GIT_OPTIONS_WITH_VALUE = [
+  '-C',
+  '-c',
+  '--git-dir',
+  '--work-tree',
+  '--namespace',
+  '--config-env',
+  '--attr-source',
+]
 /** Names refs other than branches and tags, in full or as `pull/7/head`. */
 const UNMIRRORED_REFS = /(?:^|[=+])refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/[\d*]/
 
 /** Splits the arguments of `git OPTIONS… COMMAND ARGS…`. */
-export function parseGitCall(argv: readonly string[]): { options: string[]; command: string; args: string[] } {
+export function parseGitArguments(argv: readonly string[]): { options: string[]; command: string; args: string[] } {
   let position = 0
-  while (argv[position]?.startsWith('-')) position += WITH_VALUE.includes(argv[position] ?? '') ? 2 : 1
+  while (argv[position]?.startsWith('-')) position += GIT_OPTIONS_WITH_VALUE.includes(argv[position] ?? '') ? 2 : 1
   const [command = '', ...args] = argv.slice(position)
   return { options: argv.slice(0, position), command, args }
 }
 
 /** The mirror lists only branches and tags. */
-export function needsOtherRefs(args: readonly string[]): boolean {
+export function needsUnmirroredRefs(args: readonly string[]): boolean {
   return args.some((arg) => arg === '--mirror' || UNMIRRORED_REFS.test(arg))
 }
 
 /** The URL of a repository at the forwarder; undefined if no route covers it. */
-export function findTarget(url: string, { routes }: GitSettings): string | undefined {
+export function findForwarderGitUrl(url: string, { routes }: GitForwardingSettings): string | undefined {
   for (const variant of [url, url.replace(/^https:\/\/[^/]*@/, 'https://')]) {
     const route = routes.find(({ prefix }) => variant.startsWith(prefix))
     if (route !== undefined) return route.target + variant.slice(route.prefix.length)
@@ -39,10 +47,14 @@ export function findTarget(url: string, { routes }: GitSettings): string | undef
  * which also makes the mirror fetch recent pushes. An error is left for git to show, because it may come from the
  * mirror's policy.
  */
-export async function findServedTarget(url: string, settings: GitSettings): Promise<string | undefined> {
-  const target = findTarget(url, settings)
+export async function probeForwarderGitUrl(url: string, settings: GitForwardingSettings): Promise<string | undefined> {
+  const target = findForwarderGitUrl(url, settings)
   if (target === undefined) return undefined
-  const headers = { [SECRET_HEADER]: settings.secret, 'git-protocol': 'version=2', [REVALIDATE_HEADER]: 'true' }
+  const headers = {
+    [FORWARDER_SECRET_HEADER]: settings.secret,
+    'git-protocol': 'version=2',
+    [REVALIDATE_HEADER]: 'true',
+  }
   const request = get(`${target.replace(/\/$/, '')}/info/refs?service=git-upload-pack`, { headers, agent: false })
   const [response] = (await once(request, 'response').catch(() => [])) as [IncomingMessage?]
   return response?.on('error', () => undefined).resume().statusCode === 302 ? undefined : target

@@ -1,19 +1,19 @@
 import type { OutgoingHttpHeaders } from 'node:http'
 import { unescape as decodePath } from 'node:querystring'
 import { parseJsonObject } from '../../base/json.ts'
-import { DIRECT_DOWNLOAD_PATH } from '../../terraform/protocol/client-profile.ts'
-import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
+import { DIRECT_DOWNLOAD_CHECK_PATH } from '../../terraform/protocol/client-profile.ts'
+import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findService } from '../../terraform/protocol/service-discovery.ts'
+import { findServiceUrl } from '../../terraform/protocol/service-discovery.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
-import { fetchFollowing, type HttpRequest } from '../http-request.ts'
-import type { MirrorConnection, OpenMirror } from '../mirror-connection.ts'
-import { nameTokenVariable } from '../registry-tokens.ts'
-import type { MirrorResponse } from '../resumed-response.ts'
+import { type ClientHttpRequest, fetchFollowingRedirects } from '../http-request.ts'
+import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
+import { formatTfTokenVariableName } from '../registry-tokens.ts'
+import type { MirrorResponseStream } from '../resumed-response.ts'
 import { discoverServices } from './service-discovery.ts'
 
 /** Starts the token of the registry that `exec` gives Terragrunt, which must never reach an origin. */
-export const OWN_TOKEN_PREFIX = 'terramirror-exec:'
+export const EXEC_TOKEN_PREFIX = 'terramirror-exec:'
 const REGISTRY = /^v1\/(?:providers|modules|client\/explain)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
@@ -23,7 +23,7 @@ const FALLBACK_ERROR_CODES = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_S
 const ORIGIN_LIMIT_MS = 5_000
 
 /** A response that sends the client to the files at their origin. */
-export interface Detour {
+export interface OriginRedirect {
   /** The provider or module, for messages. */
   readonly name: string
   readonly status: number
@@ -33,12 +33,12 @@ export interface Detour {
 
 /** Serves registry requests that the client could make without `exec`, but that the mirror cannot serve as it is. */
 export class RegistryFallback implements Disposable {
-  readonly #mirror: OpenMirror
+  readonly #mirror: ConnectedMirror
   /** By registry. Clients send their token only with some of their requests. */
   readonly #tokens = new Map<string, string>()
   readonly #withToken = new Map<string, Promise<MirrorConnection>>()
 
-  constructor(mirror: OpenMirror) {
+  constructor(mirror: ConnectedMirror) {
     this.#mirror = mirror
   }
 
@@ -46,12 +46,13 @@ export class RegistryFallback implements Disposable {
    * Like `MirrorConnection.request`. If the client sends a token for a private registry, a built-in mirror process with
    * that token takes over the registry, whose responses may depend on it. A team's mirror never gets the token.
    */
-  async request(path: string, request: HttpRequest, authorization = ''): Promise<MirrorResponse> {
+  async request(path: string, request: ClientHttpRequest, authorization = ''): Promise<MirrorResponseStream> {
     const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
     // Terragrunt's provider cache sets its own tokens for all registries, and sends us our own registry's token.
     const [, token] = /^Bearer (?!x-api-key:)(.+)/.exec(authorization) ?? []
-    const isUserToken = token !== undefined && !token.startsWith(OWN_TOKEN_PREFIX)
-    if (host && isUserToken && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
+    const isUserToken = token !== undefined && !token.startsWith(EXEC_TOKEN_PREFIX)
+    if (host && isUserToken && findClientByDefaultRegistry(host as Hostname) === undefined)
+      this.#tokens.set(host, token)
     if (!this.#mirror.isBuiltIn || !this.#tokens.has(host)) return await this.#mirror.connection.request(path, request)
     const found = this.#withToken.get(host) ?? this.#connectWithToken(host)
     this.#withToken.set(host, found)
@@ -63,7 +64,7 @@ export class RegistryFallback implements Disposable {
    * redirected: the version still comes from the mirror's list, and the mirror must allow it. Undefined if the mirror's
    * error is final.
    */
-  async findOriginRedirect(path: string, code: string): Promise<Detour | undefined> {
+  async findOriginRedirect(path: string, code: string): Promise<OriginRedirect | undefined> {
     if (!FALLBACK_ERROR_CODES.test(code)) return undefined
     const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
     if (label === undefined) return undefined
@@ -74,12 +75,15 @@ export class RegistryFallback implements Disposable {
     try {
       const signal = AbortSignal.timeout(ORIGIN_LIMIT_MS)
       const query = new URLSearchParams({ address: decodePath(name), version: decodePath(version ?? '') })
-      const decision = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_PATH}?${query}`, signal)
+      const decision = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_CHECK_PATH}?${query}`, signal)
       if (parseJsonObject(decision)?.allowed !== true) return undefined
-      const base = findService(await discoverServices(host as Hostname, signal), service)
+      const base = findServiceUrl(await discoverServices(host as Hostname, signal), service)
       const url = new URL(`${item}/${version}/download${rest}`, base)
       const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined
-      const response = await fetchFollowing(url, { signal, headers: token ? { authorization: `Bearer ${token}` } : {} })
+      const response = await fetchFollowingRedirects(url, {
+        signal,
+        headers: token ? { authorization: `Bearer ${token}` } : {},
+      })
       if (response.status >= 300) return undefined
       const metadata = parseJsonObject(response.body) ?? {}
       const link = os === undefined ? metadata.location || response.headers['x-terraform-get'] : metadata.download_url
@@ -102,7 +106,9 @@ export class RegistryFallback implements Disposable {
   }
 
   async #connectWithToken(host: string): Promise<MirrorConnection> {
-    const connection = await connectToLocalMirror({ [nameTokenVariable(host as Hostname)]: this.#tokens.get(host) })
+    const connection = await connectToLocalMirror({
+      [formatTfTokenVariableName(host as Hostname)]: this.#tokens.get(host),
+    })
     connection.onResponse = this.#mirror.connection.onResponse
     return connection
   }

@@ -1,10 +1,14 @@
 import { unescape as decodePath } from 'node:querystring'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
-import { findArchivePlatform, parseReleasePath, RELEASES_PATH } from '../../terraform/protocol/programs.ts'
 import {
-  findRepositoryAddress,
+  findArchivePlatform,
+  PROGRAM_RELEASES_PATH,
+  parseProgramReleasePath,
+} from '../../terraform/protocol/programs.ts'
+import {
   formatRepositoryAddress,
   type RepositoryAddress,
+  tryParseRepositoryAddress,
 } from '../../terraform/protocol/repository-address.ts'
 
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/([^/]+)\//
@@ -12,7 +16,7 @@ const MODULE_LOCATION = /^v1\/modules\/([^/]+\/[^/]+\/[^/]+\/[^/]+)\/([^/]+)\/do
 const PROVIDER_DOWNLOAD = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download\/(\w+)\/(\w+)$/
 const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/]+\/){3}[^/]+))\//
 /** Git's first request. The groups are the host and the repository. */
-export const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?.*)?$/
+export const GIT_INFO_REFS_PATTERN = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?.*)?$/
 
 /** The version of a module or provider whose location a path requests; undefined for every other path. */
 export function findRequestedVersion(path: string): { address: string; version: string; platform: string } | undefined {
@@ -22,29 +26,29 @@ export function findRequestedVersion(path: string): { address: string; version: 
 }
 
 /** The module whose location a path requests; undefined for every other path. */
-export function findLocatedModule(path: string): string | undefined {
+export function parseModuleDownloadPath(path: string): string | undefined {
   const [, address] = MODULE_LOCATION.exec(path) ?? []
   return address && decodePath(address)
 }
 
 /** The repository of git's first request; undefined for every other path. */
-export function findRepository(path: string): RepositoryAddress | undefined {
-  const [, host, name = ''] = GIT_REFS.exec(path) ?? []
-  return host === undefined ? undefined : findRepositoryAddress(host, decodePath(name))
+export function findRequestedRepository(path: string): RepositoryAddress | undefined {
+  const [, host, name = ''] = GIT_INFO_REFS_PATTERN.exec(path) ?? []
+  return host === undefined ? undefined : tryParseRepositoryAddress(host, decodePath(name))
 }
 
 /** The address that a path requests, in the format of `getWarmLineAddress`. */
-export function findName(path: string): string | undefined {
+export function findRequestedAddress(path: string): string | undefined {
   const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
-  const item = provider ?? module ?? findItem(path)
-  return item && nameOf(item)
+  const item = provider ?? module ?? requestPathToWarmLine(path)
+  return item && getWarmLineAddress(item)
 }
 
 /** The download that a path requests, as a line for `warm --from-file`. */
-export function findItem(path: string): string | undefined {
-  const repository = findRepository(path)
+export function requestPathToWarmLine(path: string): string | undefined {
+  const repository = findRequestedRepository(path)
   if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
-  if (path.startsWith(RELEASES_PATH)) return findProgramItem(path.slice(RELEASES_PATH.length))
+  if (path.startsWith(PROGRAM_RELEASES_PATH)) return findProgramItem(path.slice(PROGRAM_RELEASES_PATH.length))
   const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []
   const [, ...module] = MODULE_LOCATION.exec(path) ?? []
   const fields = module.length > 0 ? ['module', ...module] : provider
@@ -52,12 +56,12 @@ export function findItem(path: string): string | undefined {
 }
 
 function findProgramItem(path: string): string | undefined {
-  const { program, version = '', filename = '' } = parseReleasePath(path) ?? {}
+  const { program, version = '', filename = '' } = parseProgramReleasePath(path) ?? {}
   const platform = program && findArchivePlatform(program, version, filename)
   return platform && `${program.name} ${version} ${formatPlatform(platform)}`
 }
 
 /** The address in a line for `warm --from-file`. */
-export function nameOf(item: string): string {
+export function getWarmLineAddress(item: string): string {
   return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?|(?: |\/\/).*/g, '')).toLowerCase()
 }

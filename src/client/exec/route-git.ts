@@ -2,16 +2,16 @@ import { randomUUID } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import {
-  allowsProtocol,
   formatGitConfiguration,
   type GitConfiguration,
+  type GitForwardingSettings,
   type GitRoute,
-  type GitSettings,
-  listSafeRoutes,
+  isGitProtocolAllowed,
+  listRoutesForUnknownGitUrls,
   parseGitConfiguration,
-  queryGit,
+  readGitOutput,
 } from './git-configuration.ts'
-import { findServedTarget, findTarget, needsOtherRefs, parseGitCall } from './git-routing.ts'
+import { findForwarderGitUrl, needsUnmirroredRefs, parseGitArguments, probeForwarderGitUrl } from './git-routing.ts'
 
 /**
  * `route-git SETTINGS_FILE GIT_ARGUMENTS…`. The `git` shim runs this before a call that may download a module. It
@@ -19,8 +19,8 @@ import { findServedTarget, findTarget, needsOtherRefs, parseGitCall } from './gi
  */
 
 const [, , settingsFile = '', ...argv] = process.argv
-const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
-const { options, command, args } = parseGitCall(argv)
+const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitForwardingSettings
+const { options, command, args } = parseGitArguments(argv)
 
 const rules = isDownload() ? await findRules() : undefined
 if (rules !== undefined) {
@@ -35,14 +35,14 @@ if (rules !== undefined) {
 /** Queries git with the options of the call. A clone does not read the configuration of the repository around it. */
 function git(...query: string[]): string {
   const env = command === 'clone' ? { ...process.env, GIT_DIR: '/dev/null' } : process.env
-  return queryGit([...options, ...query], env)
+  return readGitOutput([...options, ...query], env)
 }
 
 /** Requests for refs that the mirror does not list are left alone. */
 function isDownload(): boolean {
-  if (command === 'clone' || command === 'ls-remote') return !needsOtherRefs(args) && !args.includes('--get-url')
+  if (command === 'clone' || command === 'ls-remote') return !needsUnmirroredRefs(args) && !args.includes('--get-url')
   // A fetch of all refs gets what the mirror has, so that it works on a runner that reaches only the mirror.
-  return !needsOtherRefs(args.filter((arg) => !/^\+?refs\/\*/.test(arg)))
+  return !needsUnmirroredRefs(args.filter((arg) => !/^\+?refs\/\*/.test(arg)))
 }
 
 function listsAllRefs(): boolean {
@@ -53,14 +53,14 @@ function listsAllRefs(): boolean {
 
 async function findRules(): Promise<string | undefined> {
   const user = parseGitConfiguration(git('config', '--list', '--null'))
-  if (!allowsProtocol('http', user, process.env)) return undefined
+  if (!isGitProtocolAllowed('http', user, process.env)) return undefined
   const urls = listUrls(user)
   if (command === 'clone' && hasConditionalRule(urls)) return undefined
   const known = await Promise.all(urls.map(findRoute))
   // The URLs of submodules are known only after their parent has arrived.
   const isRecursive = command === 'submodule' ? known.length > 0 : args.some((arg) => arg.startsWith('--recurs'))
   if (!isRecursive && !known.some(({ target }) => target.startsWith(settings.url))) return undefined
-  const routes = [...known, ...(isRecursive ? listSafeRoutes(settings, user) : [])]
+  const routes = [...known, ...(isRecursive ? listRoutesForUnknownGitUrls(settings, user) : [])]
   return formatGitConfiguration(routes, settings, { user, env: process.env })
 }
 
@@ -70,7 +70,9 @@ function hasConditionalRule(urls: readonly string[]): boolean {
   return [...listed.matchAll(/[^:]*:([^\0]*)\0.*\n([^\0]*)\0/g)].some(([, parent = '', file = '']) => {
     const include = `include.path=${resolve(dirname(parent), file)}`
     return urls.some(
-      (url) => findTarget(applyRules(url, '-c', include), settings) !== findTarget(applyRules(url), settings),
+      (url) =>
+        findForwarderGitUrl(applyRules(url, '-c', include), settings) !==
+        findForwarderGitUrl(applyRules(url), settings),
     )
   })
 }
@@ -96,7 +98,7 @@ function resolveSubmodule(url: string, parent: string): string {
 /** Applies the user's rules to `url`. Routes to the forwarder if the mirror serves the result, else to the result. */
 async function findRoute(url: string): Promise<GitRoute> {
   const effective = applyRules(url)
-  return { prefix: url, target: (await findServedTarget(effective, settings)) ?? effective }
+  return { prefix: url, target: (await probeForwarderGitUrl(effective, settings)) ?? effective }
 }
 
 function applyRules(url: string, ...more: string[]): string {

@@ -4,14 +4,14 @@ import { rm, writeFile } from 'node:fs/promises'
 import { basename, delimiter, join } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
-import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { parseInitCommand } from '../prepare/init-command.ts'
 import { restoreLfsFiles } from '../prepare/lfs-modules.ts'
-import { type InitParts, runInit } from '../prepare/run-init.ts'
-import { type Ending, findOnPath } from './child-process.ts'
+import { type RunInitParts, runInit } from '../prepare/run-init.ts'
+import { type CommandExitStatus, findOnPath } from './child-process.ts'
 import { redirectCliConfiguration } from './cli-configuration.ts'
 import { includeGitConfiguration } from './git-configuration.ts'
-import type { Session } from './session.ts'
+import type { ExecSession } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
 /** The commands of a client that download something. All others run with the user's own configuration. */
@@ -22,7 +22,7 @@ export function isTerragrunt(program: string): boolean {
 }
 
 /** Goes by the program's name, which may end in a version. A `terraform` that links to `tofu` is OpenTofu. */
-export function identifyClient(program: string, searchPath?: string): Client | undefined {
+export function identifyTerraformClient(program: string, searchPath?: string): TerraformOrTofu | undefined {
   const name = basename(program, '.exe').replace(/[-_]?v?\d+\.\d.*/, '')
   if (name !== 'terraform' && name !== 'tofu') return undefined
   const file = findOnPath(program, searchPath)
@@ -30,7 +30,7 @@ export function identifyClient(program: string, searchPath?: string): Client | u
 }
 
 /** Whether these arguments of a client make it download something. */
-export function isDownloading(args: readonly string[]): boolean {
+export function isDownloadingCommand(args: readonly string[]): boolean {
   return DOWNLOADING_COMMANDS.includes(args.find((arg) => !arg.startsWith('-')) ?? '')
 }
 
@@ -39,7 +39,11 @@ export function isDownloading(args: readonly string[]): boolean {
  * client would get without `exec`.
  * @throws the system error if the client cannot be started; MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
  */
-export async function runClient(client: Client, argv: readonly string[], parts: InitParts): Promise<Ending> {
+export async function runRedirectedClient(
+  client: TerraformOrTofu,
+  argv: readonly string[],
+  parts: RunInitParts,
+): Promise<CommandExitStatus> {
   const { session, runner, warn } = parts
   const user = await readUserCliConfiguration(client, parts.env, warn)
   const configuration = await redirectCliConfiguration(user, { client, session, env: parts.env, warn })
@@ -65,7 +69,10 @@ export async function runClient(client: Client, argv: readonly string[], parts: 
 }
 
 /** Every git call by a client downloads a module. */
-function routeGit({ gitConfigFile, gitSettingsFile, gitShims }: Session, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+function routeGit(
+  { gitConfigFile, gitSettingsFile, gitShims }: ExecSession,
+  env: NodeJS.ProcessEnv,
+): NodeJS.ProcessEnv {
   if (!existsSync(gitSettingsFile)) return includeGitConfiguration(gitConfigFile, env)
   return env.PATH ? { PATH: `${gitShims}${delimiter}${env.PATH}` } : {}
 }

@@ -3,14 +3,14 @@ import { createReadStream } from 'node:fs'
 import { basename, delimiter, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
-import { unlessInvalid } from '../../base/errors.ts'
-import type { Client } from '../../terraform/protocol/client-configuration.ts'
-import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import { parseOrUndefined } from '../../base/errors.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
-import { type CommandRunner, type Ending, findOnPath } from './child-process.ts'
-import { identifyClient } from './run-client.ts'
-import type { Session } from './session.ts'
-import { hasOtherLoopbackToken, isTerragruntRegistry, startTerragruntRegistry } from './terragrunt-registry.ts'
+import { type CommandExitStatus, type CommandRunner, findOnPath } from './child-process.ts'
+import { identifyTerraformClient } from './run-client.ts'
+import type { ExecSession } from './session.ts'
+import { hasUserLoopbackToken, isTerragruntRegistry, startTerragruntRegistry } from './terragrunt-registry.ts'
 import { readTerragruntUnits, type TerragruntUnit } from './terragrunt-units.ts'
 
 /** A version manager may install the client first. */
@@ -18,7 +18,7 @@ const VERSION_LIMIT_MS = 300_000
 
 interface Invocation {
   readonly args: readonly string[]
-  readonly session: Session
+  readonly session: ExecSession
   readonly env: NodeJS.ProcessEnv
 }
 
@@ -29,8 +29,8 @@ interface Invocation {
  */
 export async function runTerragrunt(
   argv: readonly string[],
-  { session, runner, env: given }: { session: Session; runner: CommandRunner; env: NodeJS.ProcessEnv },
-): Promise<Ending> {
+  { session, runner, env: given }: { session: ExecSession; runner: CommandRunner; env: NodeJS.ProcessEnv },
+): Promise<CommandExitStatus> {
   // A version manager searches the PATH for the real program too, and must not find the shim again.
   const path = given.PATH?.split(delimiter).filter((each) => each !== session.terragruntShim)
   const env = { ...given, PATH: path?.join(delimiter) }
@@ -60,8 +60,8 @@ export async function runTerragrunt(
   const exitStatus = await runner.run(argv, { ...env, ...variables })
   // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
   if (exitStatus !== 0 && source === '') {
-    const { reportUnitNeeds } = await import('./terragrunt-needs.ts')
-    await reportUnitNeeds(units, { registry, session, env }).catch(() => undefined)
+    const { reportTerragruntRequirements } = await import('./terragrunt-needs.ts')
+    await reportTerragruntRequirements(units, { registry, session, env }).catch(() => undefined)
   }
   return exitStatus
 }
@@ -76,23 +76,26 @@ async function chooseRegistry(
   const host = env.TG_TF_DEFAULT_REGISTRY_HOST || (client && DEFAULT_REGISTRIES[client])
   if (!host) return { blocker: 'exec cannot tell which client the unit uses; set TG_TF_DEFAULT_REGISTRY_HOST' }
   if (host === session.settings.name || isTerragruntRegistry(host, env)) return {}
-  const registry = unlessInvalid(() => parseHostname(host))
+  const registry = parseOrUndefined(() => parseHostname(host))
   if (!registry || !session.settings.origins.includes(registry)) return { blocker: `the mirror does not serve ${host}` }
   // Elsewhere, Go either ignores the variables for certificates, or then no longer trusts the system's.
   if (process.platform !== 'linux') return { blocker: 'exec redirects it only on Linux' }
   if (session.directory.includes(delimiter)) return { blocker: 'TMPDIR has a colon' }
-  if (hasOtherLoopbackToken(env)) return { blocker: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
+  if (hasUserLoopbackToken(env)) return { blocker: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
   if (units.some(({ readsDefaultRegistry }) => readsDefaultRegistry))
     return { blocker: 'a unit reads TG_TF_DEFAULT_REGISTRY_HOST, and exec would replace it' }
   // The provider cache also applies the default registry to providers when it reads these files' constraints.
-  const hasConstraints = clientOfRegistry(registry) && units.some(({ hasModuleFiles }) => hasModuleFiles)
+  const hasConstraints = findClientByDefaultRegistry(registry) && units.some(({ hasModuleFiles }) => hasModuleFiles)
   if (hasConstraints && isEnabled(invocation, 'provider-cache'))
     return { blocker: 'the provider cache would lock other constraints; turn it off' }
   return { registry }
 }
 
 /** The client whose registry is Terragrunt's default. Undefined if its name is unknown or inconclusive. */
-async function findClient(invocation: Invocation, [unit]: readonly TerragruntUnit[]): Promise<Client | undefined> {
+async function findClient(
+  invocation: Invocation,
+  [unit]: readonly TerragruntUnit[],
+): Promise<TerraformOrTofu | undefined> {
   const { session, env } = invocation
   const restored = session.restoreEnvironment(env)
   const { PATH = '' } = restored
@@ -105,13 +108,13 @@ async function findClient(invocation: Invocation, [unit]: readonly TerragruntUni
   const program = chosen || configured[0] || (findOnPath('tofu', PATH) ? 'tofu' : 'terraform')
   return (
     (await identifyScript(findOnPath(program, PATH), restored)) ??
-    identifyClient(program, PATH) ??
+    identifyTerraformClient(program, PATH) ??
     (['tofu', 'terraform'] as const).find((name) => basename(program).includes(name))
   )
 }
 
 /** A script named `terraform` may run OpenTofu, so Terragrunt goes by `-version`. Undefined for other files. */
-async function identifyScript(file: string | undefined, env: NodeJS.ProcessEnv): Promise<Client | undefined> {
+async function identifyScript(file: string | undefined, env: NodeJS.ProcessEnv): Promise<TerraformOrTofu | undefined> {
   if (file === undefined || (await text(createReadStream(file, { end: 1 })).catch(() => '')) !== '#!') return undefined
   const running = promisify(execFile)(file, ['-version'], {
     env: { ...env, CHECKPOINT_DISABLE: '1' },

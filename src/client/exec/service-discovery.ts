@@ -1,14 +1,14 @@
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { type DiscoveryDocument, parseDiscoveryDocument } from '../../terraform/protocol/service-discovery.ts'
-import { assertOk, fetchFollowing } from '../http-request.ts'
+import { assertHttpOk, fetchFollowingRedirects } from '../http-request.ts'
 
 /**
  * Fetches the service discovery document directly from a registry host.
  * @throws the same errors as `fetchFollowingRedirects`, `assertHttpOk` and `parseDiscoveryDocument`
  */
 export async function discoverServices(hostname: Hostname, signal: AbortSignal): Promise<DiscoveryDocument> {
-  const response = await fetchFollowing(new URL(`https://${hostname}/.well-known/terraform.json`), { signal })
-  assertOk(response)
+  const response = await fetchFollowingRedirects(new URL(`https://${hostname}/.well-known/terraform.json`), { signal })
+  assertHttpOk(response)
   const mediaType = (response.headers['content-type'] ?? '').replace(/;.*/, '').trim().toLowerCase()
   return parseDiscoveryDocument(response.body, { hostname, url: response.url, mediaType })
 }

@@ -3,19 +3,19 @@ import { appendFile, lstat, mkdtemp, readdir, readFile, rm, utimes, writeFile } 
 import { tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
 import { z } from 'zod'
-import { attempt } from '../../base/errors.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
-import { MirrorConnection, type OpenMirror, openConnection } from '../mirror-connection.ts'
+import { type ConnectedMirror, MirrorConnection, openMirrorConnection } from '../mirror-connection.ts'
 import { withoutGitInclude } from './git-configuration.ts'
-import type { ClientReport } from './traffic.ts'
+import type { ClientRunReport } from './traffic.ts'
 
 /** Names the session's directory in the environment of the command. */
-export const SESSION_VARIABLE = 'TERRAMIRROR_SESSION'
+export const EXEC_SESSION_VARIABLE = 'TERRAMIRROR_SESSION'
 /** Holds the caller's `NODE_OPTIONS`, which are not meant for our Node.js, while a shim runs `exec-client`. */
-export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
+export const SAVED_NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 
-export const LINK_MODES = ['link', 'copy'] as const
+export const PROVIDER_LINK_MODES = ['link', 'copy'] as const
 
 const DIRECTORY_PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
@@ -38,18 +38,18 @@ const sessionSettingsSchema = z.object({
   /** The registries that go through the forwarder. */
   origins: z.array(z.string()),
   prepare: z.boolean(),
-  linkMode: z.enum(LINK_MODES),
+  linkMode: z.enum(PROVIDER_LINK_MODES),
   /** The variable that names `cliConfigFile` to the command, and the value that the caller gave it. */
   configVariable: z.object({ name: z.string(), value: z.string().optional() }),
 })
-export type SessionSettings = z.infer<typeof sessionSettingsSchema>
+export type ExecSessionSettings = z.infer<typeof sessionSettingsSchema>
 
 /** The private, temporary directory of one `exec`. It holds the user's own tokens in merged CLI configurations. */
-export class Session {
+export class ExecSession {
   readonly directory: string
-  readonly settings: SessionSettings
+  readonly settings: ExecSessionSettings
 
-  private constructor(directory: string, settings: SessionSettings) {
+  private constructor(directory: string, settings: ExecSessionSettings) {
     this.directory = directory
     this.settings = settings
   }
@@ -58,7 +58,7 @@ export class Session {
    * Creates a session that lasts until `opened` is disposed of. Also removes the sessions of killed processes.
    * @throws plain system errors
    */
-  static async create(settings: SessionSettings, opened: AsyncDisposableStack): Promise<Session> {
+  static async create(settings: ExecSessionSettings, opened: AsyncDisposableStack): Promise<ExecSession> {
     for (const name of await readdir(tmpdir()).catch(() => [])) {
       if (name.startsWith(DIRECTORY_PREFIX)) await removeIfAbandoned(join(tmpdir(), name)).catch(() => undefined)
     }
@@ -67,23 +67,23 @@ export class Session {
     // Without this file, no process considers the session abandoned while its lock is free.
     opened.defer(() => rm(join(directory, SETTINGS_FILE), { force: true }))
     await writeFile(join(directory, SETTINGS_FILE), JSON.stringify(settings))
-    return new Session(directory, settings)
+    return new ExecSession(directory, settings)
   }
 
   /** The session that this process runs in; undefined outside of one, or after its end. */
-  static async find(directory = process.env[SESSION_VARIABLE]): Promise<Session | undefined> {
+  static async find(directory = process.env[EXEC_SESSION_VARIABLE]): Promise<ExecSession | undefined> {
     if (!directory) return undefined
     const text = await readFile(join(directory, SETTINGS_FILE), 'utf8').catch(() => '')
     const { data } = sessionSettingsSchema.safeParse(parseJsonObject(text))
-    return data && new Session(directory, data)
+    return data && new ExecSession(directory, data)
   }
 
   /**
    * The session's mirror, through its forwarder.
    * @throws the same errors as `MirrorConnection.fetchProfile`
    */
-  openMirror(): Promise<OpenMirror> {
-    return openConnection(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
+  openMirror(): Promise<ConnectedMirror> {
+    return openMirrorConnection(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
   }
 
   get settingsFile(): string {
@@ -140,7 +140,8 @@ export class Session {
     const { name, value } = this.settings.configVariable
     const shims = [this.clientShims, this.gitShims, this.terragruntShim]
     const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
-    const isOurs = attempt(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
+    const isOurs =
+      tryOrUndefined(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
     return {
       ...withoutGitInclude(this.gitHelperFile, env),
       ...(path && { PATH: path.join(delimiter) }),
@@ -170,13 +171,13 @@ export class Session {
     return result
   }
 
-  async addReport(report: ClientReport): Promise<void> {
+  async addReport(report: ClientRunReport): Promise<void> {
     await appendFile(join(this.directory, 'reports'), `${JSON.stringify(report)}\n`)
   }
 
-  async readReports(): Promise<ClientReport[]> {
+  async readReports(): Promise<ClientRunReport[]> {
     const text = await readFile(join(this.directory, 'reports'), 'utf8').catch(() => '')
-    return text.split('\n').flatMap((line) => (parseJsonObject(line) as ClientReport | undefined) ?? [])
+    return text.split('\n').flatMap((line) => (parseJsonObject(line) as ClientRunReport | undefined) ?? [])
   }
 
   #getResultPath(key: string): string {

@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { RUN_UNCHANGED } from '../../base/runtime/run-unchanged.ts'
+import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/run-unchanged.ts'
 import { shellQuote as quote } from '../../base/runtime/shell-quote.ts'
-import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
+import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
 import { findOnPath } from './child-process.ts'
 import { addGitParameters } from './git-configuration.ts'
-import { listModuleIncludes } from './git-module-rules.ts'
-import { WITH_VALUE } from './git-routing.ts'
+import { listModuleGitIncludes } from './git-module-rules.ts'
+import { GIT_OPTIONS_WITH_VALUE } from './git-routing.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
-import { NODE_OPTIONS_VARIABLE, type Session } from './session.ts'
+import { type ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 
 const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
 const TERRAGRUNT_HASH = '[A-Za-z0-9_-]'.repeat(27)
@@ -34,17 +34,17 @@ const OWN_GIT_PARAMETERS = `\${terramirror_own:+"GIT_CONFIG_PARAMETERS=$terramir
  * @returns why shims cannot be used here, or undefined if they can
  * @throws plain system errors
  */
-export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Promise<string | undefined> {
+export async function writeShims(session: ExecSession, env: NodeJS.ProcessEnv): Promise<string | undefined> {
   // Programs cannot start a script in place of an .exe.
   if (process.platform === 'win32') return 'Windows has no shims'
   if (session.directory.includes(delimiter)) return `the path ${tmpdir()} has a colon; set TMPDIR to another directory`
   const write = async (file: string, lines: readonly string[]): Promise<void> => {
-    const script = ['#!/bin/sh', 'set +aeu', RUN_UNCHANGED, ...lines]
+    const script = ['#!/bin/sh', 'set +aeu', ENV_PRESERVING_EXEC_SCRIPT, ...lines]
     await writeFile(file, `${script.join('\n')}\n`, { mode: 0o700 })
   }
   for (const directory of [session.clientShims, session.gitShims, session.terragruntShim]) await mkdir(directory)
   const shims = [
-    ...Object.values(CLIENTS).map(
+    ...Object.values(TERRAFORM_CLIS).map(
       ({ command }) => [session.clientShims, command, formatClientShim(command, session, env)] as const,
     ),
     [session.gitShims, 'git', formatGitShim(session, env)] as const,
@@ -86,7 +86,7 @@ function removeFromPath(...shims: string[]): string[] {
   ]
 }
 
-function formatClientShim(client: string, session: Session, env: NodeJS.ProcessEnv): string[] {
+function formatClientShim(client: string, session: ExecSession, env: NodeJS.ProcessEnv): string[] {
   const { cliConfigFile, settingsFile, clientShims, gitShims, settings } = session
   const { name, value } = settings.configVariable
   return [
@@ -117,7 +117,7 @@ function formatClientShim(client: string, session: Session, env: NodeJS.ProcessE
 }
 
 /** Almost any command of Terragrunt may download a source. */
-function formatTerragruntShim(session: Session): string[] {
+function formatTerragruntShim(session: ExecSession): string[] {
   return [
     ...removeFromPath(session.terragruntShim),
     'case $* in',
@@ -129,21 +129,21 @@ function formatTerragruntShim(session: Session): string[] {
 }
 
 /** The arguments of `env` that hand a shim's call to `exec-client`. */
-function formatExecClient({ directory }: Session): string {
+function formatExecClient({ directory }: ExecSession): string {
   const [, program = ''] = process.argv
   // `env` would take a path with "=" for a variable.
   const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
   const command = [...node, program, 'exec-client', directory].map(quote).join(' ')
-  return `\${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${command} "$terramirror_program" "$@"`
+  return `\${NODE_OPTIONS:+NODE_OPTIONS= "${SAVED_NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${command} "$terramirror_program" "$@"`
 }
 
 /**
  * Defines a shell function that removes the rules for module directories. Afterward, pass `$terramirror_unset` and
  * `OWN_GIT_PARAMETERS` to `terramirror_run`.
  */
-function defineSuspendRules(session: Session, env: NodeJS.ProcessEnv): string[] {
+function defineSuspendRules(session: ExecSession, env: NodeJS.ProcessEnv): string[] {
   return [
-    `terramirror_unset= terramirror_own= terramirror_ours=${quote(addGitParameters(listModuleIncludes(session, env), {}))}`,
+    `terramirror_unset= terramirror_own= terramirror_ours=${quote(addGitParameters(listModuleGitIncludes(session, env), {}))}`,
     'terramirror_suspend_rules() {',
     '  case $GIT_CONFIG_PARAMETERS in *"$terramirror_ours"*) ;; *) return ;; esac',
     '  terramirror_own=" $GIT_CONFIG_PARAMETERS" terramirror_unset="-u GIT_CONFIG_PARAMETERS"',
@@ -154,7 +154,7 @@ function defineSuspendRules(session: Session, env: NodeJS.ProcessEnv): string[] 
 }
 
 /** Only the shim routes a download. Hooks and aliases keep the other shims and the rules for module directories. */
-function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
+function formatGitShim(session: ExecSession, env: NodeJS.ProcessEnv): string[] {
   const { gitSettingsFile, gitShims } = session
   const command = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
   return [
@@ -168,7 +168,7 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     '  for terramirror_word; do',
     '    shift; [ "$terramirror_command" ] && continue',
     '    case $terramirror_is_value$terramirror_word in',
-    `      ${WITH_VALUE.join(' | ')}) terramirror_is_value=-: ;;`,
+    `      ${GIT_OPTIONS_WITH_VALUE.join(' | ')}) terramirror_is_value=-: ;;`,
     '      -*) terramirror_is_value= ;;',
     '      *) terramirror_command=$terramirror_word; continue ;;',
     '    esac',

@@ -1,11 +1,11 @@
 import { isAbsolute, relative } from 'node:path'
-import { nameOf } from './request-paths.ts'
+import { getWarmLineAddress } from './request-paths.ts'
 
 /** Keeps the summary to one readable line. */
 const MAX_NAMED = 3
 
 /** An error response of the mirror. */
-export interface Rejection {
+export interface RejectedMirrorRequest {
   /** The address that was requested. */
   readonly name: string | undefined
   readonly message: string
@@ -19,13 +19,13 @@ interface Outcome {
   readonly prepared: ReadonlyMap<string, string>
   readonly skipped: ReadonlySet<string>
   readonly bypassed: ReadonlySet<string>
-  readonly rejections: readonly Rejection[]
+  readonly rejections: readonly RejectedMirrorRequest[]
   /** Maps each text that is printed before the summary to the name of its item. */
   readonly explanations: ReadonlyMap<string, string>
 }
 
 /** The one line with which `exec` ends. It gives each cause once. */
-export function formatSummary(headline: string, outcome: Outcome): string {
+export function formatExecSummary(headline: string, outcome: Outcome): string {
   return [
     headline,
     ...list('Verified', describeVerified(outcome)),
@@ -52,9 +52,9 @@ function describeRejected(outcome: Outcome): string[] {
 }
 
 /** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */
-function isExplained({ name, message }: Rejection, { explanations, bypassed }: Outcome): boolean {
+function isExplained({ name, message }: RejectedMirrorRequest, { explanations, bypassed }: Outcome): boolean {
   const [, code = message] = /\(([A-Z_]+)\)$/.exec(message) ?? []
-  const causes = [...explanations, ...Array.from(bypassed, (text) => [text, nameOf(text)] as const)]
+  const causes = [...explanations, ...Array.from(bypassed, (text) => [text, getWarmLineAddress(text)] as const)]
   return causes.some(([text, item]) => item === name && text.includes(code))
 }
 
@@ -63,20 +63,22 @@ function describeVerified({ prepared }: Outcome): string[] {
   return [...Map.groupBy(prepared, ([, verifier]) => verifier)]
     .sort(([a], [b]) => Number(isAbsolute(a)) - Number(isAbsolute(b)) || a.localeCompare(b))
     .map(([verifier, items]) => {
-      const names = new Set(items.map(([item]) => nameOf(item).replace(/^[^/]*\//, '')))
+      const names = new Set(items.map(([item]) => getWarmLineAddress(item).replace(/^[^/]*\//, '')))
       return `${abridge([...names].sort(), ', ')} by ${isAbsolute(verifier) ? relative('.', verifier) : verifier}`
     })
 }
 
 /** Each reason once. A provider that bypassed the mirror or is explained has its reason there. */
 function describeSkipped({ skipped, prepared, bypassed, explanations }: Outcome): string[] {
-  const covered = [...Array.from(bypassed, nameOf), ...explanations.values()]
-  const preparedNames = Array.from(prepared.keys(), nameOf)
+  const covered = [...Array.from(bypassed, getWarmLineAddress), ...explanations.values()]
+  const preparedNames = Array.from(prepared.keys(), getWarmLineAddress)
   const skips = [...skipped]
     .map((text) => text.split(/, because (.*)/s))
-    .filter(([item = '']) => !covered.includes(nameOf(item)))
+    .filter(([item = '']) => !covered.includes(getWarmLineAddress(item)))
   return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
-    const items = same.map(([item = '']) => (preparedNames.includes(nameOf(item)) ? `${item} in another init` : item))
+    const items = same.map(([item = '']) =>
+      preparedNames.includes(getWarmLineAddress(item)) ? `${item} in another init` : item,
+    )
     if (reason === undefined) return items
     return `${abridge(items, ', ')}, ${items.length > 1 ? 'each ' : ''}because ${reason}`
   })

@@ -8,19 +8,19 @@ import type { AddressInfo } from 'node:net'
 import { delimiter, join } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { createSelfSignedCertificate } from '../../base/tls/server-certificate.ts'
-import { readClientSettings } from '../../terraform/hcl/client-settings.ts'
+import { parseCliConfig } from '../../terraform/hcl/client-settings.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { fetchWhole } from '../http-request.ts'
-import { rememberTerragruntModule } from '../prepare/terragrunt-module.ts'
-import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
+import { fetchBuffered } from '../http-request.ts'
+import { recordTerragruntModule } from '../prepare/terragrunt-module.ts'
+import { formatTfTokenVariableName, readRegistryTokens } from '../registry-tokens.ts'
 import { isSameSecret } from './forwarder.ts'
-import { OWN_TOKEN_PREFIX } from './registry-fallback.ts'
-import type { Session } from './session.ts'
+import { EXEC_TOKEN_PREFIX } from './registry-fallback.ts'
+import type { ExecSession } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
 const ADDRESS = '127.0.0.1'
-const TOKEN_VARIABLE = nameTokenVariable(ADDRESS as Hostname)
+const TOKEN_VARIABLE = formatTfTokenVariableName(ADDRESS as Hostname)
 const MODULES = '/v1/modules/'
 /** Where Go looks for CA certificates on Linux, unless `SSL_CERT_DIR` is set. */
 const SYSTEM_DIRECTORIES = ['/etc/ssl/certs', '/etc/pki/tls/certs']
@@ -28,7 +28,7 @@ const SYSTEM_DIRECTORIES = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 interface Target {
   /** The registry that `tfr:///` means without `exec`. */
   readonly registry: Hostname
-  readonly session: Session
+  readonly session: ExecSession
   /** What Terragrunt would get without this server. */
   readonly env: NodeJS.ProcessEnv
 }
@@ -44,7 +44,7 @@ export async function startTerragruntRegistry(
   opened: AsyncDisposableStack,
 ): Promise<NodeJS.ProcessEnv> {
   const { certificate, key } = await createSelfSignedCertificate(ADDRESS, new Date())
-  const token = OWN_TOKEN_PREFIX + randomBytes(24).toString('hex')
+  const token = EXEC_TOKEN_PREFIX + randomBytes(24).toString('hex')
   const server = createServer({ cert: certificate, key }, (incoming, outgoing) => {
     // Download URLs contain the forwarder's secret.
     if (!isSameSecret(incoming.headers.authorization, `Bearer ${token}`)) return void outgoing.writeHead(403).end()
@@ -64,12 +64,12 @@ export async function startTerragruntRegistry(
 
 /** Whether `host` is a server of `startTerragruntRegistry`. A hook that runs another `exec` inherits it. */
 export function isTerragruntRegistry(host: string, env: NodeJS.ProcessEnv): boolean {
-  return host.startsWith(`${ADDRESS}:`) && env[TOKEN_VARIABLE]?.startsWith(OWN_TOKEN_PREFIX) === true
+  return host.startsWith(`${ADDRESS}:`) && env[TOKEN_VARIABLE]?.startsWith(EXEC_TOKEN_PREFIX) === true
 }
 
 /** Whether the user has a token for a registry of their own on 127.0.0.1. */
-export function hasOtherLoopbackToken(env: NodeJS.ProcessEnv): boolean {
-  return env[TOKEN_VARIABLE]?.startsWith(OWN_TOKEN_PREFIX) === false
+export function hasUserLoopbackToken(env: NodeJS.ProcessEnv): boolean {
+  return env[TOKEN_VARIABLE]?.startsWith(EXEC_TOKEN_PREFIX) === false
 }
 
 async function respond(
@@ -86,11 +86,11 @@ async function respond(
   const forwarded = new URL(`${session.settings.url}v1/modules/${registry}/${path}`)
   const token = await findUserToken(target)
   const sent = { 'user-agent': headers['user-agent'] ?? '', ...(token && { authorization: `Bearer ${token}` }) }
-  const { status, body, headers: received } = await fetchWhole(forwarded, { headers: sent })
+  const { status, body, headers: received } = await fetchBuffered(forwarded, { headers: sent })
   const link = received['x-terraform-get']
   if (typeof link !== 'string') return void outgoing.writeHead(status, json).end(body)
   const [, address, version] = /^(.+)\/([^/]+)\/download$/.exec(path) ?? []
-  if (address && version) await rememberTerragruntModule(session, { registry, address, version })
+  if (address && version) await recordTerragruntModule(session, { registry, address, version })
   outgoing.writeHead(204, { 'x-terraform-get': /^\.{0,2}\//.test(link) ? new URL(link, forwarded).href : link }).end()
 }
 
@@ -98,7 +98,7 @@ async function respond(
 async function findUserToken({ registry, env }: Target): Promise<string | undefined> {
   const host = registry.replace(/:\d+$/, '') as Hostname
   const configuration = await readUserCliConfiguration('terraform', env, () => undefined)
-  const { credentials } = readClientSettings(formatHcl1(configuration), 'terraform')
+  const { credentials } = parseCliConfig(formatHcl1(configuration), 'terraform')
   const configured = credentials.findLast(({ label }) => label.toLowerCase() === host)?.token
   return readRegistryTokens(env).get(host) ?? configured ?? env.TG_TF_REGISTRY_TOKEN
 }

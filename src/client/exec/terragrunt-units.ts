@@ -1,26 +1,26 @@
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { attempt } from '../../base/errors.ts'
-import { kindOfFile } from '../../terraform/hcl/file-names.ts'
-import { type Needs, type RemoteCall, startReading } from '../../terraform/hcl/needs.ts'
-import { readRoot } from '../../terraform/hcl/root-needs.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
+import { type InitRequirements, type RemoteModuleCall, startRequirementScan } from '../../terraform/hcl/needs.ts'
+import { scanRootRequirements } from '../../terraform/hcl/root-needs.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
-import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { readText } from '../prepare/declared-providers.ts'
+import { readSmallRegularFile } from '../prepare/declared-providers.ts'
 
 const MAX_DIRECTORIES = 20_000
 /** Marks the calls that come from `tfr:///` sources. */
-export const NO_HOST = 'tfr.invalid' as Hostname
+export const TFR_PLACEHOLDER_HOST = 'tfr.invalid' as Hostname
 
 /** The settings of a unit or stack, as far as they can be read without running anything. */
 export interface TerragruntUnit {
   readonly directory: string
   /** Its remote sources, each with its `FILE:LINE`. Terragrunt downloads its own source without `init`. */
-  readonly calls: readonly (Pick<RemoteCall, 'source' | 'version'> & { readonly location: string })[]
+  readonly calls: readonly (Pick<RemoteModuleCall, 'source' | 'version'> & { readonly location: string })[]
   /** By `terraform_binary`. Empty without that setting, and both if its value is unknown. */
-  readonly clients: readonly Client[]
+  readonly clients: readonly TerraformOrTofu[]
   /** It has a `tfr:///` source. */
   readonly usesDefaultRegistry: boolean
   /** The hosts of its `tfr://HOST/` sources. */
@@ -41,7 +41,7 @@ export async function readTerragruntUnits(
   const tree = new SourceTree({
     list: async (path) => (await list(path))?.map(({ name }) => name).filter(isTerragruntFile),
     read(path) {
-      const text = attempt(() => readText(join(directory, path)))
+      const text = tryOrUndefined(() => readSmallRegularFile(join(directory, path)))
       readsDefaultRegistry ||= /get_env\(\s*"TG_TF_DEFAULT_REGISTRY_HOST/.test(text ?? '')
       return text
     },
@@ -56,8 +56,8 @@ export async function readTerragruntUnits(
     const below = entries.filter((entry) => entry.isDirectory() && !/^(?:\.|node_modules$)/.test(entry.name))
     if (isRecursive && paths.length < MAX_DIRECTORIES) paths.push(...below.map(({ name }) => join(path, name)))
     if (!entries.some(({ name }) => isTerragruntFile(name))) continue
-    const reading = startReading({ client: 'tofu', defaultOrigin: NO_HOST })
-    await readRoot({ tree, path }, reading).catch(() => undefined)
+    const reading = startRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
+    await scanRootRequirements({ tree, path }, reading).catch(() => undefined)
     units.push({
       clients: [...reading.needs.clients],
       usesDefaultRegistry: callsDefaultRegistry(reading.needs),
@@ -65,21 +65,23 @@ export async function readTerragruntUnits(
       readsDefaultRegistry,
       directory: join(directory, path),
       calls: listCalls(reading.needs, directory),
-      hasModuleFiles: entries.some(({ name }) => kindOfFile(name) === 'module'),
+      hasModuleFiles: entries.some(({ name }) => getTerraformFileKind(name) === 'module'),
     })
   }
   return units
 }
 
 function isTerragruntFile(name: string): boolean {
-  return kindOfFile(name)?.startsWith('terragrunt') ?? false
+  return getTerraformFileKind(name)?.startsWith('terragrunt') ?? false
 }
 
-function callsDefaultRegistry({ calls, separate }: Needs): boolean {
-  return calls.some(({ source }) => source.startsWith(`${NO_HOST}/`)) || separate.some(callsDefaultRegistry)
+function callsDefaultRegistry({ calls, separate }: InitRequirements): boolean {
+  return (
+    calls.some(({ source }) => source.startsWith(`${TFR_PLACEHOLDER_HOST}/`)) || separate.some(callsDefaultRegistry)
+  )
 }
 
-function listCalls({ calls, separate }: Needs, directory: string): TerragruntUnit['calls'] {
+function listCalls({ calls, separate }: InitRequirements, directory: string): TerragruntUnit['calls'] {
   const own = calls.map(({ source, version, file, line }) => ({
     source,
     version,

@@ -1,13 +1,18 @@
 import type { IncomingMessage } from 'node:http'
 import { pluralize } from '../../base/plural.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import type { HttpRequest } from '../http-request.ts'
-import { OWN_USER_AGENT } from '../mirror-connection.ts'
-import { findItem, findName, findRequestedVersion, nameOf } from './request-paths.ts'
-import { formatSummary, type Rejection } from './summary.ts'
+import type { ClientHttpRequest } from '../http-request.ts'
+import { CLIENT_COMMAND_USER_AGENT } from '../mirror-connection.ts'
+import {
+  findRequestedAddress,
+  findRequestedVersion,
+  getWarmLineAddress,
+  requestPathToWarmLine,
+} from './request-paths.ts'
+import { formatExecSummary, type RejectedMirrorRequest } from './summary.ts'
 
 /** A provider, module or repository that a failed client required. */
-export interface Need {
+export interface InitRequirement {
   /** The full address, or `git::https://HOST/PATH`. */
   readonly address: string
   /** A version, a constraint or a git ref. Empty for any release. */
@@ -16,7 +21,7 @@ export interface Need {
   /** The called directory of a module or repository. */
   readonly directory?: string
   /** The providers that the client would have requested from the mirror after this module. */
-  readonly next?: readonly Need[]
+  readonly next?: readonly InitRequirement[]
   /** The hashes in the lock file, if they may all be for other platforms. */
   readonly hashes?: readonly string[]
   /** Where the version is required, as `FILE:LINE`. */
@@ -24,7 +29,7 @@ export interface Need {
 }
 
 /** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
-export interface ClientReport {
+export interface ClientRunReport {
   /** Providers that were offered unpacked. `verifier` is the absolute path of a lock file, or else a phrase. */
   readonly prepared?: readonly { readonly item: string; readonly verifier: string }[]
   /** Why a provider was left to the client, as `ITEM, because REASON`. Only the reason if all providers were. */
@@ -38,11 +43,11 @@ export interface ClientReport {
   /** What cannot be redirected, each with its reason. */
   readonly bypassed?: readonly string[]
   /** Only if `init` or Terragrunt failed. */
-  readonly needs?: readonly Need[]
+  readonly needs?: readonly InitRequirement[]
 }
 
 /** What one command got from the mirror, and what it did not get. */
-export class Traffic {
+export class ExecTrafficRecorder {
   readonly #mirror: string
   readonly #seesClient: boolean
   /** The addresses that clients requested from the forwarder, in lowercase and without versions. */
@@ -55,10 +60,10 @@ export class Traffic {
   readonly #skipped = new Set<string>()
   readonly #bypassed = new Set<string>()
   /** By message. */
-  readonly #rejections = new Map<string, Rejection>()
-  readonly #requirements: Need[] = []
+  readonly #rejections = new Map<string, RejectedMirrorRequest>()
+  readonly #requirements: InitRequirement[] = []
   /** The versions that clients requested, and that the mirror did not find. */
-  readonly #misses: Need[] = []
+  readonly #misses: InitRequirement[] = []
   /** Maps each explanation to the name of its item. */
   readonly #explanations = new Map<string, string>()
 
@@ -73,22 +78,22 @@ export class Traffic {
 
   /** Records a request from a client or git that has reached the forwarder. */
   recordRequest(path: string): void {
-    const name = findName(path)
+    const name = findRequestedAddress(path)
     if (name !== undefined) this.#requested.add(name)
   }
 
-  recordResponse(path: string, { headers }: HttpRequest, response: IncomingMessage): void {
-    const item = findItem(path)
+  recordResponse(path: string, { headers }: ClientHttpRequest, response: IncomingMessage): void {
+    const item = requestPathToWarmLine(path)
     // HEAD counts too: some clients send it first, and then it is the request that starts the download.
     if (item === undefined || (response.statusCode ?? 500) >= 300) return
     const isDownloaded = ['miss', 'coalesced'].includes(String(response.headers['terramirror-cache']))
     this.#served.set(item, isDownloaded || (this.#served.get(item) ?? false))
     // A lock file may name providers that nothing needs any more.
-    if ((headers?.['user-agent'] ?? OWN_USER_AGENT) !== OWN_USER_AGENT) this.#used.add(item)
+    if ((headers?.['user-agent'] ?? CLIENT_COMMAND_USER_AGENT) !== CLIENT_COMMAND_USER_AGENT) this.#used.add(item)
   }
 
-  recordRejection(path: string, rejection: Omit<Rejection, 'name'>): void {
-    this.#rejections.set(rejection.message, { ...rejection, name: findName(path) })
+  recordRejection(path: string, rejection: Omit<RejectedMirrorRequest, 'name'>): void {
+    this.#rejections.set(rejection.message, { ...rejection, name: findRequestedAddress(path) })
   }
 
   /** Records a client's request that got a 404. Terragrunt requests a module version without a list or `init`. */
@@ -99,7 +104,7 @@ export class Traffic {
 
   /** Adds a cause of the failure. In the summary, it replaces that address's 404s and errors of the same code. */
   addExplanation(address: string, text: string): void {
-    this.#explanations.set(text, nameOf(address))
+    this.#explanations.set(text, getWarmLineAddress(address))
   }
 
   recordBypass(name: string, reason?: string): void {
@@ -119,11 +124,11 @@ export class Traffic {
     withLfs = [],
     bypassed = [],
     needs = [],
-  }: ClientReport): void {
+  }: ClientRunReport): void {
     this.#requirements.push(...needs)
     for (const text of bypassed) this.recordBypass(text)
     for (const source of withLfs) this.recordBypass(source, 'for its Git LFS files')
-    for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.recordBypass(name)
+    for (const name of added.map(getWarmLineAddress)) if (!this.#requested.has(name)) this.recordBypass(name)
     for (const { item, verifier } of prepared) {
       if (!this.#prepared.has(item)) this.#prepared.set(item, verifier)
       if (!this.#served.has(item)) this.#served.set(item, false)
@@ -146,21 +151,21 @@ export class Traffic {
    * The distinct requirements that may have made the command fail. A client that failed for another reason, such as its
    * backend or a syntax error, has not requested its providers, or not yet their archives.
    */
-  listRequirements(): Need[] {
+  listRequirements(): InitRequirement[] {
     const missing = new Set([...this.#rejections.values()].flatMap(({ status, name }) => (status === 404 ? name : [])))
     const reported = this.#requirements
       // The mirror must not learn of a repository that git fetched from its host.
       .filter(({ address }) =>
         isRepositoryName(address)
-          ? this.#served.has(`module ${address}`) || missing.has(nameOf(address))
-          : this.#requested.has(nameOf(address)),
+          ? this.#served.has(`module ${address}`) || missing.has(getWarmLineAddress(address))
+          : this.#requested.has(getWarmLineAddress(address)),
       )
       .map((requirement) =>
         this.#used.has(`${requirement.address} ${requirement.version} ${requirement.platform}`)
           ? requirement
           : { ...requirement, hashes: [] },
       )
-    return mergeNeeds([...this.#misses, ...reported])
+    return mergeInitRequirements([...this.#misses, ...reported])
   }
 
   listExplanations(): string[] {
@@ -175,7 +180,7 @@ export class Traffic {
     const headline = isUnused
       ? `nothing was requested from ${this.#mirror}${this.#seesClient ? '' : '; if the command downloaded anything, it bypassed the mirror'}`
       : `${counts.join(', ')} through ${this.#mirror}`
-    return formatSummary(headline, {
+    return formatExecSummary(headline, {
       hasFailed,
       prepared: this.#prepared,
       skipped: this.#skipped,
@@ -187,9 +192,9 @@ export class Traffic {
 }
 
 /** Merges duplicates. */
-export function mergeNeeds(requirements: readonly Need[]): Need[] {
-  const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: Need) =>
-    `${nameOf(address)} ${version} ${directory} ${platform} ${hashes}`
+export function mergeInitRequirements(requirements: readonly InitRequirement[]): InitRequirement[] {
+  const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: InitRequirement) =>
+    `${getWarmLineAddress(address)} ${version} ${directory} ${platform} ${hashes}`
   return [...Map.groupBy(requirements, toKey).values()].flatMap((same) =>
     same.slice(-1).map((requirement) => ({ ...requirement, next: same.flatMap(({ next = [] }) => next) })),
   )

@@ -2,23 +2,23 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { unlessInvalid } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
-import { readClientSettings } from '../../terraform/hcl/client-settings.ts'
+import { parseOrUndefined } from '../../base/errors.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
+import { parseCliConfig } from '../../terraform/hcl/client-settings.ts'
 import { FileFault } from '../../terraform/hcl/file-fault.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
 import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
-import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
-import { findHome } from '../user-directories.ts'
+import { findHomeDirectory } from '../user-directories.ts'
 
 /**
  * Everything in the CLI configuration files that the client would read without `exec`, merged by the client's rules.
  * A file that the client would ignore is left out here too, with a call of `warn`.
  */
 export async function readUserCliConfiguration(
-  client: Client,
+  client: TerraformOrTofu,
   env: NodeJS.ProcessEnv,
   warn: (text: string) => void,
 ): Promise<Hcl1Item[]> {
@@ -26,14 +26,14 @@ export async function readUserCliConfiguration(
   for (const file of await listFiles(client, env)) {
     try {
       const text = await readFile(file, 'utf8')
-      readClientSettings(text, client)
+      parseCliConfig(text, client)
       // For an argument such as plugin_cache_dir, the first file wins. For blocks, the last one does.
       const isSet = (item: Hcl1Item) =>
         'text' in item.value && merged.some((each) => getItemName(each) === getItemName(item))
       const items = parseHcl1(text).root.items.filter((item) => !isSet(item))
       merged.push(...items.map((item) => resolvePaths(item, dirname(file))))
     } catch (error) {
-      const reason = error instanceof FileFault ? `line ${error.line ?? 1} is not valid` : errnoOf(error)
+      const reason = error instanceof FileFault ? `line ${error.line ?? 1} is not valid` : getErrnoCode(error)
       if (reason === undefined) throw error
       if (reason !== 'ENOENT' || file === findOverride(env)) warn(`ignoring the CLI configuration ${file} (${reason})`)
     }
@@ -45,8 +45,8 @@ export async function readUserCliConfiguration(
  * For a client that is not known in advance: the likely client's configuration, plus the other's credentials. If both
  * have a token for a host, the likely client's comes last and wins.
  */
-export async function readSharedCliConfiguration(
-  likely: Client,
+export async function readCombinedCliConfiguration(
+  likely: TerraformOrTofu,
   env: NodeJS.ProcessEnv,
   warn: (text: string) => void,
 ): Promise<Hcl1Item[]> {
@@ -66,13 +66,13 @@ export async function readSharedCliConfiguration(
  * The tokens in both clients' `credentials` blocks, by registry. Omits a registry with a `host` block, because its
  * token may be meant for the server that the block names.
  */
-export async function readConfiguredTokens(env: NodeJS.ProcessEnv): Promise<Map<Hostname, string>> {
+export async function readCliConfigurationTokens(env: NodeJS.ProcessEnv): Promise<Map<Hostname, string>> {
   const tokens = new Map<Hostname, string>()
-  if (await hasPipedConfiguration(env)) return tokens
-  const toHostname = (label: string) => unlessInvalid(() => parseHostname(label))
+  if (await isCliConfigurationPiped(env)) return tokens
+  const toHostname = (label: string) => parseOrUndefined(() => parseHostname(label))
   for (const client of ['tofu', 'terraform'] as const) {
     const items = await readUserCliConfiguration(client, env, () => undefined)
-    const { credentials, hosts } = readClientSettings(formatHcl1(items), client)
+    const { credentials, hosts } = parseCliConfig(formatHcl1(items), client)
     const redirected = hosts.map(({ label }) => toHostname(label))
     for (const { label, token } of credentials) {
       const hostname = toHostname(label)
@@ -99,14 +99,14 @@ function getItemName({ keys }: Hcl1Item): string | undefined {
 }
 
 /** The client's own directory in the user's home: `~/.terraform.d`. */
-export function findClientDirectory(): string {
+export function findTerraformUserDirectory(): string {
   return process.platform === 'win32'
     ? join(process.env.APPDATA ?? '', 'terraform.d')
-    : join(findHome(), '.terraform.d')
+    : join(findHomeDirectory(), '.terraform.d')
 }
 
 /** A pipe can be read only once, and that must be for the client. */
-export async function hasPipedConfiguration(env: NodeJS.ProcessEnv): Promise<boolean> {
+export async function isCliConfigurationPiped(env: NodeJS.ProcessEnv): Promise<boolean> {
   return (await stat(findOverride(env) ?? '').catch(() => undefined))?.isFIFO() ?? false
 }
 
@@ -114,14 +114,14 @@ function findOverride(env: NodeJS.ProcessEnv): string | undefined {
   return env.TF_CLI_CONFIG_FILE || env.TERRAFORM_CONFIG || undefined
 }
 
-async function listFiles(client: Client, env: NodeJS.ProcessEnv): Promise<string[]> {
+async function listFiles(client: TerraformOrTofu, env: NodeJS.ProcessEnv): Promise<string[]> {
   const override = findOverride(env)
   if (override !== undefined) return [override]
   const { APPDATA = '', XDG_CONFIG_HOME } = process.env
   const [tofuFile, terraformFile] =
     process.platform === 'win32'
       ? [join(APPDATA, 'tofu.rc'), join(APPDATA, 'terraform.rc')]
-      : [join(findHome(), '.tofurc'), join(findHome(), '.terraformrc')]
+      : [join(findHomeDirectory(), '.tofurc'), join(findHomeDirectory(), '.terraformrc')]
   const xdg = client === 'tofu' && XDG_CONFIG_HOME ? [join(XDG_CONFIG_HOME, 'opentofu')] : []
   const candidates = [
     ...(client === 'tofu' ? [tofuFile] : []),
@@ -129,7 +129,7 @@ async function listFiles(client: Client, env: NodeJS.ProcessEnv): Promise<string
     ...xdg.map((each) => join(each, 'tofurc')),
   ]
   const main = candidates.filter((file) => existsSync(file)).slice(0, 1)
-  const directory = [findClientDirectory(), ...xdg].find((each) => existsSync(each))
+  const directory = [findTerraformUserDirectory(), ...xdg].find((each) => existsSync(each))
   if (directory === undefined) return main
   const names = await readdir(directory).catch(() => [])
   const more = names.filter((name) => /\.tfrc(?:\.json)?$/.test(name)).sort()

@@ -1,13 +1,13 @@
 import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
 import { openPromise } from 'yauzl'
-import { isMirrorError, MirrorError, messageOf } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
+import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import { executableName } from '../../terraform/protocol/programs.ts'
-import { writeSharedFile } from './shared-file.ts'
-import type { SignedArchive } from './signed-release.ts'
+import { writeFileConcurrencySafe } from './shared-file.ts'
+import type { SignedProgramArchive } from './signed-release.ts'
 
 /**
  * Installs the program from a verified archive, and returns its path. A previous copy is replaced atomically, so it
@@ -15,19 +15,21 @@ import type { SignedArchive } from './signed-release.ts'
  * @throws MirrorError `ARCHIVE_UNSAFE`; CommandError
  */
 export async function installExecutable(
-  { program, filename }: SignedArchive,
+  { program, filename }: SignedProgramArchive,
   { file, directory, platform }: { file: string; directory: string; platform: Platform },
 ): Promise<string> {
   const name = executableName(program.name, platform)
   const path = join(directory, name)
   try {
-    await writeSharedFile(path, program.isZipped ? readEntry(file, name, filename) : streamFile(file), 0o755)
+    await writeFileConcurrencySafe(path, program.isZipped ? readEntry(file, name, filename) : streamFile(file), 0o755)
     return path
   } catch (cause) {
     if (isMirrorError(cause)) throw cause
     const mayRun = platform.os === 'windows' ? 'end the program if it is running, or ' : ''
     const remedy = `${mayRun}choose another directory with --dir`
-    throw new CommandError(`cannot install ${path} (${errnoOf(cause) ?? messageOf(cause)}); ${remedy}`, { cause })
+    throw new CommandError(`cannot install ${path} (${getErrnoCode(cause) ?? getErrorMessage(cause)}); ${remedy}`, {
+      cause,
+    })
   }
 }
 
@@ -45,7 +47,7 @@ async function* readEntry(file: string, name: string, filename: string): AsyncGe
       if (String(entry.fileName) === name && !isLink) return yield* await zip.openReadStreamPromise(entry)
     }
   } catch (error) {
-    reason = messageOf(error)
+    reason = getErrorMessage(error)
   }
   throw new MirrorError('ARCHIVE_UNSAFE', `${filename} cannot be installed: ${reason}`, { filename, reason })
 }

@@ -1,9 +1,9 @@
 import { constants, existsSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { access, mkdir } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
-import { attempt } from '../../base/errors.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { findOnPath } from '../exec/child-process.ts'
 
 const COMMAND = 'terramirror'
@@ -13,7 +13,7 @@ const COMMAND = 'terramirror'
  * @throws CommandError if there is none that is writable
  */
 export async function openInstallDirectory(given: string | undefined, env: NodeJS.ProcessEnv): Promise<string> {
-  if (given === '') throw wrongUse('--dir is empty; name a directory, or omit the option')
+  if (given === '') throw usageError('--dir is empty; name a directory, or omit the option')
   const found = given ?? findCommandDirectory(env)
   if (!found) throw new CommandError(`${COMMAND} is not on the PATH, so name a directory with --dir`)
   const directory = resolve(found)
@@ -33,19 +33,19 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
  * tfenv, tfswitch and Homebrew select the version with a symbolic link.
  * @throws CommandError if `path` is a symbolic link or a directory
  */
-export function assertReplaceable(path: string): void {
-  if (attempt(() => statSync(path).isDirectory()))
+export function assertExecutableReplaceable(path: string): void {
+  if (tryOrUndefined(() => statSync(path).isDirectory()))
     throw new CommandError(`${path} is a directory, so the program cannot have that name; choose another --dir`)
-  const target = attempt(() => readlinkSync(path))
+  const target = tryOrUndefined(() => readlinkSync(path))
   if (target === undefined) return
   const remedy = 'delete the link, or choose another directory with --dir'
   throw new CommandError(`${path} is a link to ${target}, so another tool may manage it; ${remedy}`)
 }
 
 /** Why a shell would not start the program at `path` by its name; undefined if it would. */
-export function findPathProblem(path: string, env: NodeJS.ProcessEnv): string | undefined {
+export function findSearchPathProblem(path: string, env: NodeJS.ProcessEnv): string | undefined {
   const isSame = (a: string, b: string): boolean =>
-    attempt(() => realpathSync.native(a) === realpathSync.native(b)) === true
+    tryOrUndefined(() => realpathSync.native(a) === realpathSync.native(b)) === true
   const first = findOnPath(basename(path), env.PATH ?? '')
   if (first !== undefined && isSame(first, path)) return undefined
   const directory = dirname(path)

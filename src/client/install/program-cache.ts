@@ -4,14 +4,14 @@ import { access, mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
-import { describeErrno, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import { withProgress } from '../../command-line/transfer-progress.ts'
+import { describeErrno, fallbackIfMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { findCacheDirectory, findCacheLimit, findHome } from '../user-directories.ts'
-import { writeSharedFile } from './shared-file.ts'
-import type { SignedArchive } from './signed-release.ts'
+import { findCacheDirectory, findCacheSizeLimit, findHomeDirectory } from '../user-directories.ts'
+import { writeFileConcurrencySafe } from './shared-file.ts'
+import type { SignedProgramArchive } from './signed-release.ts'
 
 /** Programs may take this part of the cache. */
 const CACHE_FRACTION = 0.1
@@ -31,7 +31,7 @@ export class ProgramCache implements AsyncDisposable {
 
   /** Uses a temporary directory if the user has no cache. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
   static async open(): Promise<ProgramCache> {
-    const [directory, limit] = [join(findCacheDirectory(), 'programs'), findCacheLimit()]
+    const [directory, limit] = [join(findCacheDirectory(), 'programs'), findCacheSizeLimit()]
     try {
       if (!(await isRootInOthersHome())) {
         await mkdir(directory, { recursive: true, mode: 0o700 })
@@ -39,7 +39,7 @@ export class ProgramCache implements AsyncDisposable {
         return new ProgramCache(directory, limit * CACHE_FRACTION)
       }
     } catch (error) {
-      note(`warning: cannot cache programs in ${directory} (${describeErrno(error)}); set TERRAMIRROR_CACHE_DIR`)
+      printNotice(`warning: cannot cache programs in ${directory} (${describeErrno(error)}); set TERRAMIRROR_CACHE_DIR`)
     }
     const create = () => mkdtemp(join(tmpdir(), 'terramirror-programs-'))
     return new ProgramCache(await withStorageErrors('write to', 'the temporary directory', create))
@@ -49,7 +49,7 @@ export class ProgramCache implements AsyncDisposable {
    * A file with the archive's digest. A cached one is hashed again, and replaced if it differs.
    * @throws MirrorError `CHECKSUM_MISMATCH`, `UPSTREAM_*`, `STORAGE_*`; CommandError after Ctrl-C
    */
-  async get(archive: SignedArchive, connection: MirrorConnection, { quiet }: { quiet: boolean }) {
+  async get(archive: SignedProgramArchive, connection: MirrorConnection, { quiet }: { quiet: boolean }) {
     const { program, version, path, digest } = archive
     const file = join(this.#directory, digest)
     if ((await hashFile(file).catch(() => undefined)) === digest) {
@@ -58,11 +58,11 @@ export class ProgramCache implements AsyncDisposable {
       return { file, isCached: true }
     }
     const progress = { what: `${program.name} ${version}`, quiet, ifInterrupted: 'nothing was installed' }
-    await withProgress(progress, async (watch, signal) => {
+    await withTransferProgress(progress, async (watch, signal) => {
       const response = await connection.request(path, { signal })
       if (response.statusCode !== 200) throw await connection.readRejection(response)
       const bytes = verifyDigest(watch(response, Number(response.headers['content-length']) || undefined), archive)
-      await withStorageErrors('write to', this.#directory, () => writeSharedFile(file, bytes, 0o600))
+      await withStorageErrors('write to', this.#directory, () => writeFileConcurrencySafe(file, bytes, 0o600))
     })
     return { file, isCached: false }
   }
@@ -71,9 +71,9 @@ export class ProgramCache implements AsyncDisposable {
     let remaining = this.#maxBytes
     if (remaining === undefined) return await rm(this.#directory, { recursive: true, force: true })
     const entries = []
-    for (const name of (await unlessMissing(readdir(this.#directory), [])).filter(parseSha256)) {
+    for (const name of (await fallbackIfMissing(readdir(this.#directory), [])).filter(parseSha256)) {
       const file = join(this.#directory, name)
-      const { size, mtimeMs } = await unlessMissing(stat(file), { size: 0, mtimeMs: 0 })
+      const { size, mtimeMs } = await fallbackIfMissing(stat(file), { size: 0, mtimeMs: 0 })
       entries.push({ file, size, mtimeMs })
     }
     for (const { file, size } of entries.sort((a, b) => b.mtimeMs - a.mtimeMs)) {
@@ -87,7 +87,7 @@ export class ProgramCache implements AsyncDisposable {
 /** As with `sudo -E`, or in a Dockerfile before `USER`. A `~/.cache` that root creates would lock out its user. */
 async function isRootInOthersHome(): Promise<boolean> {
   if (process.geteuid?.() !== 0 || process.env.TERRAMIRROR_CACHE_DIR) return false
-  return (await unlessMissing(stat(findHome()), { uid: 0 })).uid !== 0
+  return (await fallbackIfMissing(stat(findHomeDirectory()), { uid: 0 })).uid !== 0
 }
 
 async function hashFile(file: string): Promise<string> {
@@ -97,7 +97,7 @@ async function hashFile(file: string): Promise<string> {
 }
 
 /** Passes the bytes on, and throws at their end unless they are the signed ones. */
-async function* verifyDigest(bytes: AsyncIterable<Uint8Array>, { filename, digest: expected }: SignedArchive) {
+async function* verifyDigest(bytes: AsyncIterable<Uint8Array>, { filename, digest: expected }: SignedProgramArchive) {
   const hash = createHash('sha256')
   let size = 0
   try {

@@ -1,13 +1,13 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { attempt } from '../../base/errors.ts'
-import { loadText } from '../../base/files/text-file.ts'
-import { EMPTY_SCOPE } from '../../terraform/hcl/evaluation.ts'
-import { isOverrideFile, selectFiles } from '../../terraform/hcl/file-names.ts'
-import { blocksOf } from '../../terraform/hcl/hcl-body.ts'
-import { evaluateString } from '../../terraform/hcl/needs.ts'
-import { parseText } from '../../terraform/hcl/source-tree.ts'
-import type { Program } from '../../terraform/protocol/programs.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { EMPTY_EVALUATION_SCOPE } from '../../terraform/hcl/evaluation.ts'
+import { isOverrideFile, selectFilesForClient } from '../../terraform/hcl/file-names.ts'
+import { getBlocksOfType } from '../../terraform/hcl/hcl-body.ts'
+import { evaluateStringArgument } from '../../terraform/hcl/needs.ts'
+import { parseHclOrJson } from '../../terraform/hcl/source-tree.ts'
+import type { MirroredProgram } from '../../terraform/protocol/programs.ts'
 import {
   parseModuleVersionConstraint,
   type VersionConstraint,
@@ -22,13 +22,16 @@ export interface RequiredVersion {
 }
 
 /** Reads the files in `directory` that the program would read, but not the modules that they call. Never rejects. */
-export async function readRequiredVersion({ name }: Program, directory: string): Promise<RequiredVersion | undefined> {
+export async function readRequiredVersion(
+  { name }: MirroredProgram,
+  directory: string,
+): Promise<RequiredVersion | undefined> {
   if (name === 'terragrunt') return undefined
   const found = []
-  for (const file of selectFiles(attempt(() => readdirSync(directory)) ?? [], 'module', name)) {
-    const loaded = await loadText(join(directory, file))
+  for (const file of selectFilesForClient(tryOrUndefined(() => readdirSync(directory)) ?? [], 'module', name)) {
+    const loaded = await tryReadTextFile(join(directory, file))
     if ('problem' in loaded || !loaded.text.includes('required_version')) continue
-    const texts = attempt(() => parseSettings(file, loaded.text))
+    const texts = tryOrUndefined(() => parseSettings(file, loaded.text))
     if (texts === undefined) return { source: `required_version in ${file}`, text: '', constraint: undefined }
     if (texts.length > 0) found.push({ file, texts })
   }
@@ -38,12 +41,14 @@ export async function readRequiredVersion({ name }: Program, directory: string):
   const text = effective.flatMap(({ texts }) => texts).join(', ')
   const source = `required_version in ${effective.map(({ file }) => file).join(' and ')}`
   // Clients parse it with the same library as a module's version.
-  return { source, text, constraint: attempt(() => parseModuleVersionConstraint(text)) }
+  return { source, text, constraint: tryOrUndefined(() => parseModuleVersionConstraint(text)) }
 }
 
 function parseSettings(file: string, content: string): string[] {
-  return blocksOf(parseText(file, content, { terraform: { labels: 0 } }), 'terraform').flatMap(({ body }) => {
-    const setting = body.attributes.get('required_version')
-    return (setting && evaluateString(setting, EMPTY_SCOPE)) ?? []
-  })
+  return getBlocksOfType(parseHclOrJson(file, content, { terraform: { labels: 0 } }), 'terraform').flatMap(
+    ({ body }) => {
+      const setting = body.attributes.get('required_version')
+      return (setting && evaluateStringArgument(setting, EMPTY_EVALUATION_SCOPE)) ?? []
+    },
+  )
 }

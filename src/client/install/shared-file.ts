@@ -12,7 +12,11 @@ const ABANDONED_MS = 3_600_000
  * processes left in its directory.
  * @throws plain system errors, and any error of `content`
  */
-export async function writeSharedFile(path: string, content: AsyncIterable<Uint8Array>, mode: number): Promise<void> {
+export async function writeFileConcurrencySafe(
+  path: string,
+  content: AsyncIterable<Uint8Array>,
+  mode: number,
+): Promise<void> {
   const directory = dirname(path)
   for (const name of (await readdir(directory)).filter((each) => PARTIAL.test(each))) {
     await removeIfAbandoned(join(directory, name)).catch(() => undefined)

@@ -1,30 +1,30 @@
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { note } from '../../command-line/terminal/output.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
 import {
-  archiveName,
-  checksumsName,
   FIRST_SIGNED_TERRAGRUNT,
-  type Program,
+  type MirroredProgram,
+  PROGRAM_RELEASES_PATH,
   parseVersionsPage,
-  RELEASES_PATH,
-  releaseDirectory,
+  programArchiveName,
+  programChecksumsName,
+  programReleaseDirectory,
 } from '../../terraform/protocol/programs.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
 import { isPrerelease, sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   findExactVersion,
-  intersect,
-  lowestMatching,
+  intersectConstraints,
+  lowestPossibleVersion,
   parseVersionConstraint,
-  satisfies,
+  satisfiesConstraint,
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { listDisagreements, type WantedProgram } from './wanted-programs.ts'
+import { listVersionPinConflicts, type ProgramToInstall } from './wanted-programs.ts'
 
 /** How many versions of a range are tried. Each may cost the mirror requests to the release site. */
 const MAX_CANDIDATES = 20
@@ -32,8 +32,8 @@ const MAX_CANDIDATES = 20
 const NOT_OFFERED = ['VERSION_NOT_FOUND', 'NOT_CACHED', 'SIGNATURE_MISSING']
 
 /** An archive whose digest a trusted key has signed. */
-export interface SignedArchive {
-  readonly program: Program
+export interface SignedProgramArchive {
+  readonly program: MirroredProgram
   readonly version: Version
   readonly filename: string
   /** Below the base URL of the mirror. */
@@ -49,18 +49,19 @@ export interface SignedArchive {
  * @throws CommandError if no version matches
  * @throws MirrorError `SIGNATURE_INVALID`, `CHECKSUM*`, and the errors of `MirrorConnection.fetch`
  */
-export async function findSignedArchive(
-  requested: WantedProgram,
+export async function findSignedProgramArchive(
+  requested: ProgramToInstall,
   { connection, keys, platform }: { connection: MirrorConnection; keys: SigningKey; platform: Platform },
-): Promise<SignedArchive> {
+): Promise<SignedProgramArchive> {
   const { program, constraint } = requested
-  const site = RELEASES_PATH + program.site
+  const site = PROGRAM_RELEASES_PATH + program.site
   const exact = findExactVersion(constraint)
-  const version = exact && satisfies(exact, constraint) ? exact : await chooseVersion(requested, connection, platform)
-  for (const conflict of listDisagreements(requested, version)) note(`warning: ${conflict}`)
+  const version =
+    exact && satisfiesConstraint(exact, constraint) ? exact : await chooseVersion(requested, connection, platform)
+  for (const conflict of listVersionPinConflicts(requested, version)) printNotice(`warning: ${conflict}`)
   const name = `${program.name} ${version}`
-  const directory = site + releaseDirectory(program, version)
-  const sumsPath = directory + checksumsName(program, version)
+  const directory = site + programReleaseDirectory(program, version)
+  const sumsPath = directory + programChecksumsName(program, version)
   const sums = await connection.fetch(sumsPath)
   const signature = await connection.fetch(sumsPath + program.signatureSuffixes[0])
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
@@ -70,7 +71,7 @@ export async function findSignedArchive(
     const message = `the checksums of ${name} from the mirror have no valid signature by a trusted key: ${error.fields.reason}. ${remedy}`
     throw new MirrorError('SIGNATURE_INVALID', message, error.fields, error)
   })
-  const filename = archiveName(program, version, platform)
+  const filename = programArchiveName(program, version, platform)
   const digest = parseSha256Sums(sums).find(filename)
   if (digest !== undefined) return { program, version, filename, path: directory + filename, digest, keyId }
   const message = `${name} is not published for ${formatPlatform(platform)}: its signed checksums have no ${filename}`
@@ -79,31 +80,33 @@ export async function findSignedArchive(
 
 /** The newest match that the mirror has for this platform. Otherwise the newest match, whose download reports why. */
 async function chooseVersion(
-  { program, constraint, text, source }: WantedProgram,
+  { program, constraint, text, source }: ProgramToInstall,
   connection: MirrorConnection,
   platform: Platform,
 ): Promise<Version> {
-  const site = RELEASES_PATH + program.site
+  const site = PROGRAM_RELEASES_PATH + program.site
   const { headers, body } = await connection.fetchWithHeaders(site)
   if (headers['terramirror-cache'] === 'stale')
-    note(`warning: the mirror cannot get the current versions of ${program.name}, so a newer release may be missing`)
+    printNotice(
+      `warning: the mirror cannot get the current versions of ${program.name}, so a newer release may be missing`,
+    )
   const versions = sortVersions(parseVersionsPage(body.toString()))
-  const matching = versions.filter((version) => satisfies(version, constraint)).reverse()
+  const matching = versions.filter((version) => satisfiesConstraint(version, constraint)).reverse()
   for (const version of matching.slice(0, MAX_CANDIDATES)) {
     // A tag may precede its files or signature, and a sealed mirror lists a version that it has for any platform.
-    const files = await connection.fetch(site + releaseDirectory(program, version)).catch((error: unknown) => {
+    const files = await connection.fetch(site + programReleaseDirectory(program, version)).catch((error: unknown) => {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
       if (!NOT_OFFERED.includes(error.fields.detail ?? '')) throw error
     })
-    if (files?.includes(`${archiveName(program, version, platform)}"`)) return version
-    note(
+    if (files?.includes(`${programArchiveName(program, version, platform)}"`)) return version
+    printNotice(
       `warning: skipping ${program.name} ${version}, which the mirror does not offer for ${formatPlatform(platform)}`,
     )
   }
   if (matching[0] !== undefined) return matching[0]
   const missing = `the mirror offers no version of ${program.name} that matches "${text}"${source ? ` (${source})` : ''}`
-  const signed = intersect(constraint, parseVersionConstraint(`>= ${FIRST_SIGNED_TERRAGRUNT}`))
-  if (program.name === 'terragrunt' && lowestMatching(constraint) && !lowestMatching(signed))
+  const signed = intersectConstraints(constraint, parseVersionConstraint(`>= ${FIRST_SIGNED_TERRAGRUNT}`))
+  if (program.name === 'terragrunt' && lowestPossibleVersion(constraint) && !lowestPossibleVersion(signed))
     throw new CommandError(
       `${missing}; releases before ${FIRST_SIGNED_TERRAGRUNT} are not signed, so they cannot be verified. Use a newer release, or install this one in another way`,
     )

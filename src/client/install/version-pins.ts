@@ -1,15 +1,15 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { attempt } from '../../base/errors.ts'
-import { loadText } from '../../base/files/text-file.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import type { Program, ProgramName } from '../../terraform/protocol/programs.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import type { MirroredProgram, ProgramName } from '../../terraform/protocol/programs.ts'
 import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
-import { listVersionFiles, parseVersionFile, versionFileOf } from '../../terraform/protocol/version-files.ts'
+import { getVersionFileName, listVersionFiles, parseVersionFile } from '../../terraform/protocol/version-files.ts'
 
 /** The version of a program as it is written in `source`, which is a file or a variable. */
-export interface Pin {
-  readonly program: Program
+export interface ProgramVersionPin {
+  readonly program: MirroredProgram
   readonly text: string
   readonly source: string
   readonly line?: number
@@ -30,7 +30,7 @@ const MISE_FILE_VARIABLES = [
   'MISE_OVERRIDE_TOOL_VERSIONS_FILENAMES',
 ]
 
-export function readVariablePins(program: Program): Pin[] {
+export function readEnvVersionPins(program: MirroredProgram): ProgramVersionPin[] {
   return VERSION_VARIABLES[program.name].flatMap((source) => {
     const text = process.env[source]?.trim()
     return text ? { program, text, source } : []
@@ -41,31 +41,34 @@ export function readVariablePins(program: Program): Pin[] {
  * The pins in a file of any name. A bare version in a file whose name implies no program is that of `only`.
  * @throws CommandError if it has none
  */
-export async function readFilePins(source: string, only: Program | undefined): Promise<Pin[]> {
-  if (source === '') throw wrongUse('--version-file is empty; name a file, or omit the option')
+export async function readVersionFilePins(
+  source: string,
+  only: MirroredProgram | undefined,
+): Promise<ProgramVersionPin[]> {
+  if (source === '') throw usageError('--version-file is empty; name a file, or omit the option')
   const content = await readText(source)
   const name = source.endsWith('.toml') ? 'mise.toml' : basename(source)
   const isKnown = listVersionFiles({}, () => undefined).includes(name)
-  for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [versionFileOf(only)] : [])]) {
+  for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [getVersionFileName(only)] : [])]) {
     const pins = parseVersionFile(format, content)
     if (pins.length > 0) return pins.map((pin) => ({ ...pin, source }))
   }
   const remedy = isKnown || only ? 'add a version to it' : 'if it has only a version, name one program as an argument'
-  throw wrongUse(`${source} pins no program; ${remedy}`)
+  throw usageError(`${source} pins no program; ${remedy}`)
 }
 
 /** The pins in the version files in and above a directory, the nearest first. @throws CommandError */
-export async function findPins(start: string): Promise<Pin[]> {
+export async function findProgramVersionPins(start: string): Promise<ProgramVersionPin[]> {
   const directories = listDirectories(start)
   const env = await findMiseSettings(directories)
-  const pins: Pin[] = []
+  const pins: ProgramVersionPin[] = []
   for (const directory of directories) {
-    for (const name of listVersionFiles(env, (path) => attempt(() => readdirSync(join(directory, path))))) {
+    for (const name of listVersionFiles(env, (path) => tryOrUndefined(() => readdirSync(join(directory, path))))) {
       const file = join(directory, name)
       for (const pin of parseVersionFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
       // The lock file of mise never decides, but a range that selects another version gets a warning.
       const lock = file.replace(/\.toml$/, '.lock')
-      const loaded = lock !== file && existsSync(lock) ? await loadText(lock) : { text: '' }
+      const loaded = lock !== file && existsSync(lock) ? await tryReadTextFile(lock) : { text: '' }
       for (const pin of parseVersionFile('mise.toml', 'text' in loaded ? loaded.text : ''))
         if (pins.some(({ program }) => program === pin.program)) pins.push({ ...pin, source: lock })
     }
@@ -104,7 +107,7 @@ async function readIfPresent(file: string): Promise<string> {
 }
 
 async function readText(file: string): Promise<string> {
-  const loaded = await loadText(file)
+  const loaded = await tryReadTextFile(file)
   if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
   return loaded.text
 }

@@ -1,38 +1,43 @@
-import { attempt } from '../../base/errors.ts'
-import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { CommandError, parseOrThrowUsageError, usageError } from '../../command-line/command-error.ts'
 import {
-  findProgramNamed,
+  findProgramByName,
+  type MirroredProgram,
   PROGRAM_NAMES,
-  type Program,
-  parseProgramVersion,
+  parseProgramConstraint,
 } from '../../terraform/protocol/programs.ts'
-import { describeInvalidPin, versionFileOf } from '../../terraform/protocol/version-files.ts'
-import { coreOf, type Version } from '../../terraform/protocol/versions/version.ts'
+import { describeInvalidVersionPin, getVersionFileName } from '../../terraform/protocol/version-files.ts'
+import { getVersionNumbers, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   hasUpperBound,
-  lowestMatching,
-  satisfies,
+  lowestPossibleVersion,
+  satisfiesConstraint,
   type VersionConstraint,
 } from '../../terraform/protocol/versions/version-constraint.ts'
-import { PLATFORM } from '../prepare/prepare-provider.ts'
+import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
 import { type RequiredVersion, readRequiredVersion } from './required-version.ts'
-import { findPins, type Pin, readFilePins, readVariablePins } from './version-pins.ts'
+import {
+  findProgramVersionPins,
+  type ProgramVersionPin,
+  readEnvVersionPins,
+  readVersionFilePins,
+} from './version-pins.ts'
 
 /** A program to install. */
-export interface WantedProgram {
-  readonly program: Program
+export interface ProgramToInstall {
+  readonly program: MirroredProgram
   /** The version or range, as written. */
   readonly text: string
   readonly constraint: VersionConstraint
   /** Where it is written, unless it is an argument. */
   readonly source?: string
   /** The pins with lower precedence. */
-  readonly overruled?: readonly Pin[]
+  readonly overruled?: readonly ProgramVersionPin[]
   readonly required?: RequiredVersion | undefined
 }
 
 interface ProgramArgument {
-  readonly program: Program
+  readonly program: MirroredProgram
   /** The version or range, if the argument has one. */
   readonly text: string | undefined
 }
@@ -43,19 +48,19 @@ interface ProgramArgument {
  * `required_version`. Without arguments, it returns all programs in the version files.
  * @throws CommandError
  */
-export async function readWantedPrograms(
+export async function resolveProgramsToInstall(
   args: readonly string[],
   directory: string,
   versionFiles: readonly string[] = [],
-): Promise<WantedProgram[]> {
+): Promise<ProgramToInstall[]> {
   const named = joinVersions(args).map(parseProgramArgument)
   const hasVersionFiles = versionFiles.length > 0
   const pins = hasVersionFiles ? await readGivenPins(named, versionFiles) : await searchPinsIfNeeded(named, directory)
   const pinned = Array.from(new Set(pins.map(({ program }) => program)), (program) => ({ program, text: undefined }))
-  const requested: WantedProgram[] = []
+  const requested: ProgramToInstall[] = []
   for (const { program, text } of named.length > 0 ? named : pinned) {
     if (requested.some((each) => each.program === program))
-      throw wrongUse(`${program.name} is named twice, but a directory has room for one version`)
+      throw usageError(`${program.name} is named twice, but a directory has room for one version`)
     const own = pins.filter((pin) => pin.program === program)
     if (text !== undefined) requested.push({ ...fromArgument(program, text), overruled: hasVersionFiles ? own : [] })
     else if (hasVersionFiles) requested.push(fromGivenFiles(program, own, versionFiles))
@@ -63,20 +68,24 @@ export async function readWantedPrograms(
   }
   if (requested.length > 0) return requested
   const files = '.terraform-version, .opentofu-version, .terragrunt-version, mise.toml, .tool-versions'
-  throw wrongUse(
+  throw usageError(
     `name a program, as in "terramirror install terraform"; none is pinned in this directory or above it in the repository (${files})`,
   )
 }
 
 /** A warning for each source that does not allow the version that was chosen. */
-export function listDisagreements(requested: WantedProgram, version: Version): string[] {
+export function listVersionPinConflicts(requested: ProgramToInstall, version: Version): string[] {
   const { program, source = 'the argument', overruled = [], required } = requested
-  const allows = (text: string) => text !== 'latest' && attempt(() => satisfies(version, parseProgramVersion(text)))
+  const allows = (text: string) =>
+    text !== 'latest' && tryOrUndefined(() => satisfiesConstraint(version, parseProgramConstraint(text)))
   const conflicts = overruled
     .filter(({ text }) => text !== requested.text && !allows(text))
     .map((pin) => `${pin.source} pins ${program.name} ${pin.text}`)
   // A pre-release of a client counts as its release there.
-  if (required?.constraint && !satisfies(coreOf(version).join('.') as Version, required.constraint))
+  if (
+    required?.constraint &&
+    !satisfiesConstraint(getVersionNumbers(version).join('.') as Version, required.constraint)
+  )
     conflicts.push(`${required.source} is "${required.text}"`)
   const remedy = `make them agree${requested.source ? ', or choose a file with --version-file' : ''}`
   return conflicts.map((conflict) => `${conflict}, but ${source} comes first and selects ${version}; ${remedy}`)
@@ -88,69 +97,80 @@ function joinVersions(args: readonly string[]): string[] {
   for (const arg of args) {
     if (joined.length === 0) joined.push(arg)
     else if (/^(?:v?\d|[<>=!~]|latest$)/.test(arg)) joined.push(`${joined.pop()} ${arg}`)
-    else if (arg !== PLATFORM) joined.push(arg)
+    else if (arg !== CURRENT_PLATFORM) joined.push(arg)
   }
   return joined
 }
 
 function parseProgramArgument(arg: string): ProgramArgument {
   const [, name = '', text] = /^([^@ ]*)(?:[@ ](.*))?$/s.exec(arg) ?? []
-  const program = findProgramNamed(name)
+  const program = findProgramByName(name)
   if (program === undefined) {
-    throw wrongUse(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
+    throw usageError(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
   }
   return { program, text: text?.trim() }
 }
 
 /** The pins in the files of `--version-file`. */
-async function readGivenPins(named: readonly ProgramArgument[], versionFiles: readonly string[]): Promise<Pin[]> {
+async function readGivenPins(
+  named: readonly ProgramArgument[],
+  versionFiles: readonly string[],
+): Promise<ProgramVersionPin[]> {
   const unversioned = named.filter(({ text }) => text === undefined)
   const candidates = unversioned.length > 0 ? unversioned : named
   const only = candidates.length === 1 ? candidates[0]?.program : undefined
-  const pins: Pin[] = []
-  for (const file of versionFiles) pins.push(...(await readFilePins(file, only)))
+  const pins: ProgramVersionPin[] = []
+  for (const file of versionFiles) pins.push(...(await readVersionFilePins(file, only)))
   return pins
 }
 
-async function searchPinsIfNeeded(named: readonly ProgramArgument[], directory: string): Promise<Pin[]> {
+async function searchPinsIfNeeded(named: readonly ProgramArgument[], directory: string): Promise<ProgramVersionPin[]> {
   const isNeeded = named.length === 0 || named.some(({ text }) => text === undefined)
-  return isNeeded ? await findPins(directory) : []
+  return isNeeded ? await findProgramVersionPins(directory) : []
 }
 
-function fromGivenFiles(program: Program, pins: readonly Pin[], versionFiles: readonly string[]): WantedProgram {
+function fromGivenFiles(
+  program: MirroredProgram,
+  pins: readonly ProgramVersionPin[],
+  versionFiles: readonly string[],
+): ProgramToInstall {
   const [pin, ...overruled] = pins
   if (pin !== undefined) return { ...fromPin(pin), overruled }
-  throw wrongUse(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
+  throw usageError(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
 }
 
-async function fromDefaultSources(program: Program, pins: readonly Pin[], directory: string): Promise<WantedProgram> {
-  const [pin, ...overruled] = [...readVariablePins(program), ...pins]
+async function fromDefaultSources(
+  program: MirroredProgram,
+  pins: readonly ProgramVersionPin[],
+  directory: string,
+): Promise<ProgramToInstall> {
+  const [pin, ...overruled] = [...readEnvVersionPins(program), ...pins]
   const required = await readRequiredVersion(program, directory)
   return pin ? { ...fromPin(pin), overruled, required } : fromRequired(program, required)
 }
 
-function fromArgument(program: Program, text: string): WantedProgram {
+function fromArgument(program: MirroredProgram, text: string): ProgramToInstall {
   if (!/\d|^latest$/.test(text))
-    throw wrongUse(`${program.name}: expected a version; quote a range: '${program.name}@~> 1.15.0'`)
-  return { program, text, constraint: parseArgument(() => parseProgramVersion(text)) }
+    throw usageError(`${program.name}: expected a version; quote a range: '${program.name}@~> 1.15.0'`)
+  return { program, text, constraint: parseOrThrowUsageError(() => parseProgramConstraint(text)) }
 }
 
-function fromPin({ program, text, source, line }: Pin): WantedProgram {
-  const constraint = attempt(() => parseProgramVersion(text))
+function fromPin({ program, text, source, line }: ProgramVersionPin): ProgramToInstall {
+  const constraint = tryOrUndefined(() => parseProgramConstraint(text))
   if (constraint !== undefined) return { program, text, source, constraint }
   const remedy = `change it, or name a version: ${program.name}@VERSION`
-  throw new CommandError(`${source}${line ? `:${line}` : ''}: ${describeInvalidPin(text)}; ${remedy}`)
+  throw new CommandError(`${source}${line ? `:${line}` : ''}: ${describeInvalidVersionPin(text)}; ${remedy}`)
 }
 
-function fromRequired(program: Program, required: RequiredVersion | undefined): WantedProgram {
+function fromRequired(program: MirroredProgram, required: RequiredVersion | undefined): ProgramToInstall {
   const { name } = program
-  const unpinned = `no ${versionFileOf(program)}, mise.toml or .tool-versions in this directory or above it in the repository pins ${name}`
-  if (required === undefined) throw wrongUse(`${unpinned}; name a version, or use ${name}@latest`)
+  const unpinned = `no ${getVersionFileName(program)}, mise.toml or .tool-versions in this directory or above it in the repository pins ${name}`
+  if (required === undefined) throw usageError(`${unpinned}; name a version, or use ${name}@latest`)
   const { source, text, constraint } = required
   const reject = (problem: string) =>
-    wrongUse(`${unpinned}, and ${source} ${problem}, or name a version: ${name}@VERSION`)
+    usageError(`${unpinned}, and ${source} ${problem}, or name a version: ${name}@VERSION`)
   if (constraint === undefined) throw reject('cannot be parsed; correct the syntax')
-  if (lowestMatching(constraint) === undefined) throw reject(`("${text}") allows no version; correct it`)
+  if (lowestPossibleVersion(constraint) === undefined) throw reject(`("${text}") allows no version; correct it`)
   if (!hasUpperBound(constraint)) throw reject(`("${text}") has no upper bound; add one`)
   return { program, text, source, constraint }
 }

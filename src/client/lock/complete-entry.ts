@@ -1,7 +1,7 @@
 import { isMirrorError } from '../../base/errors.ts'
 import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
 import type { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
-import { type MirrorHashes, rejectionCodeOf } from './mirror-hashes.ts'
+import { getMirrorRejectionCode, type ProviderHashFetcher } from './mirror-hashes.ts'
 
 /** An unknown `h1:` hash is compared with these platforms first. */
 const COMMON_PLATFORMS = ['linux_amd64', 'darwin_arm64', 'linux_arm64', 'windows_amd64', 'darwin_amd64']
@@ -10,7 +10,7 @@ const CONTRADICTION = 'The provider was replaced at its origin, or the lock file
 const PARTIAL_CHECKSUMS =
   'The mirror may also lack checksums: if its origin is a network mirror, or if the publisher added a platform later, which you can name with --platform'
 
-export interface CompletionOptions {
+export interface LockCompletionOptions {
   readonly platforms: readonly string[]
   /** Only warn of a platform that is not published, and of a registry that the mirror does not serve. */
   readonly skipUnavailable: boolean
@@ -19,7 +19,7 @@ export interface CompletionOptions {
 }
 
 /** What one entry of a lock file needs. With any problem, the entry must stay as it is. */
-export interface Completion {
+export interface LockEntryCheckResult {
   /** Hashes to add. */
   readonly missing: string[]
   readonly problems: string[]
@@ -29,12 +29,12 @@ export interface Completion {
 }
 
 /** Finds the hashes that `providers lock` would add to an entry, and checks the recorded ones against the mirror. */
-export async function completeEntry(
+export async function checkLockEntryHashes(
   entry: LockedProvider,
-  mirror: MirrorHashes,
-  { platforms, skipUnavailable, verifyAll }: CompletionOptions,
-): Promise<Completion> {
-  const result: Completion = { missing: [], problems: [], warnings: [], unverified: [] }
+  mirror: ProviderHashFetcher,
+  { platforms, skipUnavailable, verifyAll }: LockCompletionOptions,
+): Promise<LockEntryCheckResult> {
+  const result: LockEntryCheckResult = { missing: [], problems: [], warnings: [], unverified: [] }
   const packages: LockHashes[] = []
   const responses = await Promise.allSettled(platforms.map((platform) => mirror.get(entry, platform)))
   for (const [index, response] of responses.entries()) {
@@ -46,7 +46,7 @@ export async function completeEntry(
     }
     const error: unknown = response.reason
     if (!isMirrorError(error)) throw error
-    if (!UNAVAILABLE.includes(rejectionCodeOf(error) ?? '')) result.problems.push(error.message)
+    if (!UNAVAILABLE.includes(getMirrorRejectionCode(error) ?? '')) result.problems.push(error.message)
     else if (skipUnavailable) result.warnings.push(error.message)
     else result.problems.push(`${error.message}. Use --skip-unavailable to continue without it`)
   }
@@ -70,17 +70,17 @@ async function traceHashes(
   hashes: readonly string[],
   parts: {
     entry: LockedProvider
-    mirror: MirrorHashes
+    mirror: ProviderHashFetcher
     packages: readonly LockHashes[]
     verifyAll: boolean
-    result: Completion
+    result: LockEntryCheckResult
   },
 ): Promise<void> {
   const { entry, mirror, packages, verifyAll, result } = parts
   const unmatched = new Set(hashes)
   let failure: Error | undefined
   const recordFailure = (error: Error): undefined => {
-    if (rejectionCodeOf(error) !== 'PLATFORM_NOT_FOUND') failure ??= error
+    if (getMirrorRejectionCode(error) !== 'PLATFORM_NOT_FOUND') failure ??= error
   }
   const known = (await mirror.listKnown(entry).catch(recordFailure)) ?? new Map<string, string[]>()
   for (const hash of [...known.values()].flat()) unmatched.delete(hash)

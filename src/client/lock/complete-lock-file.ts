@@ -1,22 +1,22 @@
 import { readFile, realpath } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
-import { decodeText } from '../../base/files/text-file.ts'
-import { LOCK_FILE, readLockFile } from '../../terraform/hcl/lock-file.ts'
-import { findWriter, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { LOCK_FILE_NAME, readLockFile } from '../../terraform/hcl/lock-file.ts'
+import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { PENDING } from '../prepare/lock-entries.ts'
+import { PENDING_HASH_MARKER } from '../prepare/lock-entries.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
-import { type CompletionOptions, completeEntry } from './complete-entry.ts'
-import type { MirrorHashes } from './mirror-hashes.ts'
+import { checkLockEntryHashes, type LockCompletionOptions } from './complete-entry.ts'
+import type { ProviderHashFetcher } from './mirror-hashes.ts'
 
 /** The header, or an entry. It distinguishes a renamed lock file from a `.tf` file, which may parse as empty. */
 const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[^"]+\/[^"]+"/m
 const EMPTY = 'locks no providers, so nothing was checked. If the configuration needs any, run "init" to add them'
 
 /** What happened to one lock file. Messages name the file. */
-export interface LockResult {
+export interface LockFileResult {
   readonly file: string
   readonly status: 'complete' | 'updated' | 'incomplete' | 'failed'
   /** The hashes that were added, or that an incomplete file lacks. */
@@ -28,17 +28,17 @@ export interface LockResult {
 }
 
 /** Such a file counts as complete, because clients leave one behind when the last provider is removed. */
-export function isEmptyLockFile({ warnings }: LockResult): boolean {
+export function isEmptyLockFile({ warnings }: LockFileResult): boolean {
   return warnings.some((text) => text.endsWith(EMPTY))
 }
 
 /** Adds the missing hashes to a lock file, unless `check` is set. A file with an error is left as it is. */
 export async function completeLockFile(
   file: string,
-  mirror: MirrorHashes,
-  options: CompletionOptions & { readonly check: boolean },
-): Promise<LockResult> {
-  const fail = (error: string): LockResult => ({
+  mirror: ProviderHashFetcher,
+  options: LockCompletionOptions & { readonly check: boolean },
+): Promise<LockFileResult> {
+  const fail = (error: string): LockFileResult => ({
     file,
     status: 'failed',
     providers: [],
@@ -48,18 +48,22 @@ export async function completeLockFile(
   })
   try {
     const bytes = await readFile(file)
-    const decoded = decodeText(bytes)
+    const decoded = tryDecodeTextFile(bytes)
     if ('problem' in decoded) return fail(`${file} ${decoded.problem}`)
-    if (basename(file) !== LOCK_FILE && !LOCK_CONTENT.test(decoded.text))
-      return fail(`${file} is not a lock file; name a directory, or a file such as ${join(dirname(file), LOCK_FILE)}`)
+    if (basename(file) !== LOCK_FILE_NAME && !LOCK_CONTENT.test(decoded.text))
+      return fail(
+        `${file} is not a lock file; name a directory, or a file such as ${join(dirname(file), LOCK_FILE_NAME)}`,
+      )
     const entries = await readLockFile(decoded.text, file)
     const completions = await Promise.all(
       entries.map(async (entry) => {
         const name = { address: formatProviderAddress(entry.address), version: entry.version }
-        const completion = await completeEntry(entry, mirror, options)
-        if (entry.hashes.includes(PENDING)) {
+        const completion = await checkLockEntryHashes(entry, mirror, options)
+        if (entry.hashes.includes(PENDING_HASH_MARKER)) {
           const remedy = options.check ? 'run "terramirror lock" to remove it' : 'an update of the file removes it'
-          completion.warnings.push(`an interrupted "terramirror exec" left the hash "${PENDING}"; ${remedy}`)
+          completion.warnings.push(
+            `an interrupted "terramirror exec" left the hash "${PENDING_HASH_MARKER}"; ${remedy}`,
+          )
         }
         return { entry, name, ...completion }
       }),
@@ -79,20 +83,20 @@ export async function completeLockFile(
     const providers = completions.flatMap(({ name, missing }) =>
       missing.length > 0 ? [{ ...name, hashes: missing }] : [],
     )
-    const isPending = entries.some(({ hashes }) => hashes.includes(PENDING))
+    const isPending = entries.some(({ hashes }) => hashes.includes(PENDING_HASH_MARKER))
     if (providers.length === 0 && !isPending) return { ...result, status: 'complete' }
     if (options.check) return { ...result, status: 'incomplete', providers }
     // The mirror may have taken minutes.
     if (!bytes.equals(await readFile(file))) return fail(`${file} was changed in the meantime; run the command again`)
     const completed = completions.map(({ entry, missing }) => ({
       ...entry,
-      hashes: [...entry.hashes.filter((hash) => hash !== PENDING), ...missing],
+      hashes: [...entry.hashes.filter((hash) => hash !== PENDING_HASH_MARKER), ...missing],
     }))
-    await rewriteLockFile(await realpath(file), formatLockFile(completed, findWriter(decoded.text, entries)))
+    await rewriteLockFile(await realpath(file), formatLockFile(completed, detectLockFileClient(decoded.text, entries)))
     return { ...result, status: 'updated', providers }
   } catch (error) {
     if (isMirrorError(error)) return fail(error.message)
-    if (errnoOf(error) === undefined) throw error
-    return fail(`${file} cannot be read or replaced (${errnoOf(error)})`)
+    if (getErrnoCode(error) === undefined) throw error
+    return fail(`${file} cannot be read or replaced (${getErrnoCode(error)})`)
   }
 }

@@ -2,24 +2,24 @@ import { z } from 'zod'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import { readClientSettings } from '../../terraform/hcl/client-settings.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import { parseCliConfig } from '../../terraform/hcl/client-settings.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
-import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
+import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { findLocalConfigFile } from '../built-in-mirror/local-files.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
-import { hasOwnMirror } from '../exec/cli-configuration.ts'
-import { Session, type SessionSettings } from '../exec/session.ts'
+import { hasUserHostOverride } from '../exec/cli-configuration.ts'
+import { ExecSession, type ExecSessionSettings } from '../exec/session.ts'
 import {
-  hasPipedConfiguration,
-  readConfiguredTokens,
+  isCliConfigurationPiped,
+  readCliConfigurationTokens,
   readUserCliConfiguration,
 } from '../exec/user-cli-configuration.ts'
-import type { MirrorConnection, OpenMirror } from '../mirror-connection.ts'
-import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
+import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
+import { formatTfTokenVariableName, readRegistryTokens } from '../registry-tokens.ts'
 
 const CONCURRENCY = 8
 /** The mirror may first have to download the archive. */
@@ -27,11 +27,11 @@ const TIMEOUT_MS = 20 * 60_000
 
 const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
-type Mirror = OpenMirror & Pick<SessionSettings, 'isImplied'>
+type Mirror = ConnectedMirror & Pick<ExecSessionSettings, 'isImplied'>
 type Release = Pick<LockedProvider, 'address' | 'version'>
 
 /** Fetches provider hashes from a mirror, once for all lock files. Methods throw MirrorError. */
-export class MirrorHashes implements AsyncDisposable {
+export class ProviderHashFetcher implements AsyncDisposable {
   readonly #mirror: Mirror
   readonly #limit = new ConcurrencyLimit(CONCURRENCY)
   readonly #responses = new Map<string, Promise<Buffer>>()
@@ -66,11 +66,11 @@ export class MirrorHashes implements AsyncDisposable {
   /** The built-in mirror gets the user's tokens only if a lock file needs one, and then in a process of its own. */
   async #connectFor(hostname: Hostname): Promise<MirrorConnection> {
     if (!this.#mirror.isBuiltIn) return this.#mirror.connection
-    this.#configuredTokens ??= readConfiguredTokens(process.env)
+    this.#configuredTokens ??= readCliConfigurationTokens(process.env)
     const tokens = new Map([...(await this.#configuredTokens), ...readRegistryTokens(process.env)])
     if (!tokens.has(hostname)) return this.#mirror.connection
     this.#withTokens ??= connectToLocalMirror(
-      Object.fromEntries([...tokens].map(([host, token]) => [nameTokenVariable(host), token])),
+      Object.fromEntries([...tokens].map(([host, token]) => [formatTfTokenVariableName(host), token])),
     )
     return await this.#withTokens
   }
@@ -85,7 +85,7 @@ export class MirrorHashes implements AsyncDisposable {
     } catch (error) {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
       if (!this.#mirror.isBuiltIn || error.fields.detail !== 'ORIGIN_NOT_ALLOWED') throw error
-      const fix = `set ${nameTokenVariable(hostname)}, or add the host to "origins" in ${findLocalConfigFile()}`
+      const fix = `set ${formatTfTokenVariableName(hostname)}, or add the host to "origins" in ${findLocalConfigFile()}`
       throw new MirrorError('UPSTREAM_STATUS', `the built-in mirror does not serve ${hostname}; ${fix}`, error.fields)
     }
   }
@@ -103,17 +103,17 @@ export class MirrorHashes implements AsyncDisposable {
 
 /** The user's own mirror may have private providers, but a failure would break scripts that lock only public ones. */
 async function warnIfReplaced(hostname: Hostname): Promise<void> {
-  const client = clientOfRegistry(hostname)
-  const env = (await Session.find())?.restoreEnvironment(process.env) ?? process.env
-  if (client === undefined || (await hasPipedConfiguration(env))) return
+  const client = findClientByDefaultRegistry(hostname)
+  const env = (await ExecSession.find())?.restoreEnvironment(process.env) ?? process.env
+  if (client === undefined || (await isCliConfigurationPiped(env))) return
   const items = await readUserCliConfiguration(client, env, () => undefined)
-  if (!hasOwnMirror(hostname, readClientSettings(formatHcl1(items), client), env)) return
+  if (!hasUserHostOverride(hostname, parseCliConfig(formatHcl1(items), client), env)) return
   const fix = `To use your own mirror, pass --mirror URL or run "${client} providers lock"`
-  note(`warning: the built-in mirror bypasses your host block, and sends provider names to ${hostname}. ${fix}`)
+  printNotice(`warning: the built-in mirror bypasses your host block, and sends provider names to ${hostname}. ${fix}`)
 }
 
 /** The mirror's own code for a rejected request. */
-export function rejectionCodeOf(error: unknown): string | undefined {
+export function getMirrorRejectionCode(error: unknown): string | undefined {
   return isMirrorError(error) && error.is('UPSTREAM_STATUS') ? error.fields.detail : undefined
 }
 

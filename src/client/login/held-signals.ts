@@ -3,7 +3,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 let pendingExit: PromiseWithResolvers<void> | undefined
 
 /** Defers a signal that would end this process, until the result is disposed of. A second signal is not deferred. */
-export function holdSignals(): Disposable {
+export function deferExitSignals(): Disposable {
   let deferred: NodeJS.Signals | undefined
   const stopListening = (): void => {
     for (const signal of SIGNALS) process.off(signal, defer)
@@ -26,6 +26,6 @@ export function holdSignals(): Disposable {
 }
 
 /** Keeps a command from starting more work while a signal is postponed. */
-export async function waitIfEnding(): Promise<void> {
+export async function waitIfExitPending(): Promise<void> {
   await pendingExit?.promise
 }

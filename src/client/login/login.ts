@@ -2,15 +2,20 @@ import { spawn } from 'node:child_process'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { LOGIN_PATH, LoginSettings, MISSPELLED, NO_MATCH } from '../../terraform/protocol/login.ts'
+import {
+  IDENTITY_MISMATCH_MESSAGES,
+  LOGIN_SETTINGS_PATH,
+  LoginSettings,
+  MISSPELLED_CLAIM_MESSAGE,
+} from '../../terraform/protocol/login.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
-import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
-import { assertEncrypted, isFromAdminPort, reachMirror } from '../open-mirror.ts'
-import { listLoginUrls, readLoginUrl, writeLoginUrls } from './default-mirror.ts'
-import { type Grant, OidcProvider } from './oidc-provider.ts'
-import { listenForRedirect } from './redirect-listener.ts'
-import { isSameAccount, LoginFile, type StoredLogin, type Token } from './stored-login.ts'
+import { type CaTrustOptions, findPrivateCa } from '../mirror-trust.ts'
+import { assertSecureTokenTransport, isAdminPortError, sendFirstMirrorRequest } from '../open-mirror.ts'
+import { listLoggedInMirrorUrls, readLastLoginMirrorUrl, writeLoggedInMirrorUrls } from './default-mirror.ts'
+import { OidcProvider, type OidcTokenGrant } from './oidc-provider.ts'
+import { listenForLoginRedirect } from './redirect-listener.ts'
+import { isSameAccount, LoginFile, type LoginToken, type StoredLogin } from './stored-login.ts'
 
 const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   darwin: ['open'],
@@ -21,7 +26,7 @@ const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
 /** By default, nginx and Apache reject a header of about this size. */
 const USUAL_HEADER_LIMIT = 8_000
 
-export interface LoginOptions extends TrustOptions {
+export interface LoginOptions extends CaTrustOptions {
   /** False for the device flow. */
   readonly browser: boolean
   /** Gets the instructions for the user. */
@@ -29,7 +34,7 @@ export interface LoginOptions extends TrustOptions {
 }
 
 /** A login that the mirror has accepted. */
-export interface Login extends StoredLogin {
+export interface AcceptedLogin extends StoredLogin {
   readonly user: string
   readonly file: string
 }
@@ -42,18 +47,18 @@ type MatchedIdentity = Readonly<{ identity: string; rank: number; isStrict: bool
  * the mirror becomes the default.
  * @throws CommandError or MirrorError, with what to do about it
  */
-export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
-  assertEncrypted(url)
+export async function logIn(url: URL, options: LoginOptions): Promise<AcceptedLogin> {
+  assertSecureTokenTransport(url)
   const file = new LoginFile(url)
   const ca = (await findPrivateCa(url, options)) ?? (await file.read())?.ca
-  const { ports, ...settings } = await reachMirror({ url, ca }, undefined, fetchSettings)
+  const { ports, ...settings } = await sendFirstMirrorRequest({ url, ca }, undefined, fetchSettings)
   const { tokens, refreshToken } = await signIn(await OidcProvider.discover({ ...settings, ca }), ports, options)
   const token = await findAcceptedToken(tokens, { url, ca }, settings, options.notify)
   const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
   const replaced = await file.read()
   await file.write(login)
-  await writeLoginUrls([url.href, ...listOtherLogins(url)])
+  await writeLoggedInMirrorUrls([url.href, ...listOtherLogins(url)])
   // Some providers would revoke the new refresh token together with an old one of the same account.
   if (replaced !== undefined && !isSameAccount(replaced, login)) await revoke(replaced, url, options.notify)
   return { ...login, user: getUserName(token), file: file.path }
@@ -66,20 +71,20 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
  */
 export async function logOut(url: URL, warn: (text: string) => void): Promise<boolean> {
   const file = new LoginFile(url)
-  const isDefault = readLoginUrl() === url.href
+  const isDefault = readLastLoginMirrorUrl() === url.href
   if (!isDefault && !file.exists()) return false
   await using _lock = await file.lock()
   const login = await file.read()
   await file.remove()
   const others = listOtherLogins(url)
-  await writeLoginUrls(others)
+  await writeLoggedInMirrorUrls(others)
   if (isDefault && others.length > 0) warn(`You are still logged in to ${others[0]}, which is now your default.`)
   if (login !== undefined) await revoke(login, url, warn)
   return true
 }
 
 function listOtherLogins(url: URL): string[] {
-  return listLoginUrls().filter((other) => other !== url.href && new LoginFile(new URL(other)).exists())
+  return listLoggedInMirrorUrls().filter((other) => other !== url.href && new LoginFile(new URL(other)).exists())
 }
 
 async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void): Promise<void> {
@@ -101,15 +106,15 @@ async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void
 
 /** The token that matches the mirror's earliest identity. A claim such as `groups` may be in only one token. */
 async function findAcceptedToken(
-  tokens: readonly Token[],
+  tokens: readonly LoginToken[],
   mirror: MirrorEndpoint,
   { issuer, audience, scopes }: Omit<LoginSettings, 'ports'>,
   warn: (text: string) => void,
-): Promise<Token & { identity: string }> {
+): Promise<LoginToken & { identity: string }> {
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
-  const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
+  const isForeign = ({ token }: LoginToken): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
-  let best: (MatchedIdentity & { token: Token }) | undefined
+  let best: (MatchedIdentity & { token: LoginToken }) | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
       const accepted = await fetchIdentity(token, mirror)
@@ -144,14 +149,17 @@ function checkRejection(rejection: Error, { rank, isStrict }: MatchedIdentity, w
 
 /** The rank of the earliest identity that a rejected token might have matched. */
 function findPossibleRank({ message, cause }: Error): number {
-  const matchesNone = !isMirrorError(cause) || Object.values(NO_MATCH).some((reason) => message.includes(reason))
-  return matchesNone ? Number.POSITIVE_INFINITY : Number.parseInt(message.split(`${MISSPELLED}[`)[1] ?? '0', 10)
+  const matchesNone =
+    !isMirrorError(cause) || Object.values(IDENTITY_MISMATCH_MESSAGES).some((reason) => message.includes(reason))
+  return matchesNone
+    ? Number.POSITIVE_INFINITY
+    : Number.parseInt(message.split(`${MISSPELLED_CLAIM_MESSAGE}[`)[1] ?? '0', 10)
 }
 
 /** @throws if the mirror does not accept the token */
-async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<MatchedIdentity> {
+async function fetchIdentity(token: LoginToken, mirror: MirrorEndpoint): Promise<MatchedIdentity> {
   const user = getUserName(token)
-  return await reachMirror(
+  return await sendFirstMirrorRequest(
     { ...mirror, getToken: async () => token.token },
     `the login of ${user}`,
     async (endpoint) => {
@@ -165,7 +173,7 @@ async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<Matc
 }
 
 /** A further line for the message, if the token itself shows what is wrong. */
-function explainRejection({ token }: Token, issuer: string): string {
+function explainRejection({ token }: LoginToken, issuer: string): string {
   const { iss, hasgroups, _claim_names: omitted } = readJwtClaims(token)
   if (iss !== issuer) return `\nThe token's issuer is ${iss}, but the identity has ${issuer}. They must be identical.`
   if (token.length > USUAL_HEADER_LIMIT) {
@@ -175,15 +183,15 @@ function explainRejection({ token }: Token, issuer: string): string {
   return "\nYou are in too many groups for the provider to list them. The mirror's operator can use app roles instead."
 }
 
-function getUserName({ token }: Token): string {
+function getUserName({ token }: LoginToken): string {
   const { email, preferred_username, sub } = readJwtClaims(token)
   return String(email ?? preferred_username ?? sub)
 }
 
 async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
   using connection = new MirrorConnection(endpoint)
-  const body = await connection.fetch(LOGIN_PATH).catch((error: unknown) => {
-    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isFromAdminPort(error)) throw error
+  const body = await connection.fetch(LOGIN_SETTINGS_PATH).catch((error: unknown) => {
+    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isAdminPortError(error)) throw error
     // An older mirror requires credentials for a path that it does not know.
     if ([401, 404].includes(error.fields.upstreamStatus)) return ''
     throw error
@@ -198,13 +206,13 @@ async function signIn(
   provider: OidcProvider,
   ports: LoginSettings['ports'],
   { browser, notify }: LoginOptions,
-): Promise<Grant> {
+): Promise<OidcTokenGrant> {
   const device = browser ? undefined : await provider.startDeviceFlow().catch((error: Error) => notify(error.message))
   if (device) {
     notify(`To sign in, open this page on any device and enter the code ${device.code}:\n${device.url}`)
     return await device.finish()
   }
-  using redirect = await listenForRedirect(ports)
+  using redirect = await listenForLoginRedirect(ports)
   return await provider.signInWithBrowser(redirect, (url) => {
     if (browser) {
       notify(`Sign in with your browser. If it does not open, go to:\n${url}`)

@@ -2,14 +2,14 @@ import { Readable } from 'node:stream'
 import * as oidc from 'openid-client'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { listPublicRoots } from '../../base/net/ca-certificates.ts'
+import { listDefaultRootCas } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { OFFLINE_SCOPE, resembles } from '../../terraform/protocol/login.ts'
-import { fetchFollowing, fetchWhole } from '../http-request.ts'
+import { claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
+import { fetchBuffered, fetchFollowingRedirects } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
-import { isTransient } from '../token-renewal.ts'
-import type { Redirect } from './redirect-listener.ts'
-import type { StoredLogin, Token } from './stored-login.ts'
+import { isTransientHttpError } from '../token-renewal.ts'
+import type { LoginRedirectListener } from './redirect-listener.ts'
+import type { LoginToken, StoredLogin } from './stored-login.ts'
 
 const REQUEST_LIMIT_SECONDS = 15
 
@@ -21,12 +21,12 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/\(invalid_scope\)$/, 'change auth.login.scopes'],
 ]
 
-type Client = Omit<StoredLogin, keyof Token | 'refreshToken'>
+type Client = Omit<StoredLogin, keyof LoginToken | 'refreshToken'>
 
 /** What a provider has issued. */
-export interface Grant {
+export interface OidcTokenGrant {
   /** The JWTs for the mirror, valid or not, access token first. Many access tokens are opaque or for another API. */
-  readonly tokens: readonly Token[]
+  readonly tokens: readonly LoginToken[]
   readonly refreshToken: string | undefined
 }
 
@@ -36,7 +36,7 @@ export interface DeviceFlow {
   readonly url: string
   readonly code: string
   /** Waits for the user, until the code expires. */
-  finish(): Promise<Grant>
+  finish(): Promise<OidcTokenGrant>
 }
 
 /** The company's OIDC provider, as a public client uses it. All methods throw CommandError, without tokens. */
@@ -66,7 +66,7 @@ export class OidcProvider {
   }
 
   /** The authorization code flow with PKCE. `visit` sends the user to a URL, and may be called twice. */
-  async signInWithBrowser(redirect: Redirect, visit: (url: URL) => void): Promise<Grant> {
+  async signInWithBrowser(redirect: LoginRedirectListener, visit: (url: URL) => void): Promise<OidcTokenGrant> {
     const signIn = async (nonce?: string): Promise<oidc.TokenEndpointResponse> => {
       const checks = {
         pkceCodeVerifier: oidc.randomPKCECodeVerifier(),
@@ -109,18 +109,18 @@ export class OidcProvider {
     const poll = (): Promise<oidc.TokenEndpointResponse> =>
       oidc.pollDeviceAuthorizationGrant(this.#config, device, proof, { signal }).catch((error: unknown) => {
         if (signal.aborted) throw new Error('the code expired before the sign-in was completed; log in again')
-        return isTransient(error) ? poll() : Promise.reject(error)
+        return isTransientHttpError(error) ? poll() : Promise.reject(error)
       })
     const url = device.verification_uri_complete ?? device.verification_uri
     return { url, code: device.user_code, finish: () => this.#readGrant(poll()) }
   }
 
   /** Entra ID needs the scopes again. Other providers reject them if they did not grant all of them. */
-  refresh(refreshToken: string): Promise<Grant> {
+  refresh(refreshToken: string): Promise<OidcTokenGrant> {
     const request = (scope = {}) => oidc.refreshTokenGrant(this.#config, refreshToken, { ...this.#resource, ...scope })
     const refreshing = request(this.#scope).catch((error: unknown) => {
       // If only the response was lost, the token is used up. Many providers accept it again, but only for seconds.
-      if (isTransient(error)) return request(this.#scope)
+      if (isTransientHttpError(error)) return request(this.#scope)
       const isScope = error instanceof oidc.ResponseBodyError && /^invalid_(?:scope|request)$/.test(error.error)
       return isScope && this.#scope.scope ? request() : Promise.reject(error)
     })
@@ -137,8 +137,8 @@ export class OidcProvider {
 
   get #scope(): Record<string, string> {
     // Some providers issue refresh tokens without this scope, and reject scopes that they do not know.
-    const isUnknown = this.#config.serverMetadata().scopes_supported?.includes(OFFLINE_SCOPE) === false
-    const scope = this.#client.scopes?.filter((each) => !(isUnknown && each === OFFLINE_SCOPE)).join(' ')
+    const isUnknown = this.#config.serverMetadata().scopes_supported?.includes(OFFLINE_ACCESS_SCOPE) === false
+    const scope = this.#client.scopes?.filter((each) => !(isUnknown && each === OFFLINE_ACCESS_SCOPE)).join(' ')
     return scope ? { scope } : {}
   }
 
@@ -148,13 +148,13 @@ export class OidcProvider {
     return resource ? { resource } : {}
   }
 
-  async #readGrant(request: Promise<oidc.TokenEndpointResponse>): Promise<Grant> {
+  async #readGrant(request: Promise<oidc.TokenEndpointResponse>): Promise<OidcTokenGrant> {
     const response = await withCommandErrors(this.#client, request)
     const now = Date.now()
     const tokens = (['access_token', 'id_token'] as const).flatMap((kind) => {
       const token = response[kind] ?? ''
       const { aud, exp, iat } = readJwtClaims(token)
-      if (!resembles(aud, this.#client.audience)) return []
+      if (!claimMatchesLoosely(aud, this.#client.audience)) return []
       const lifeMs = typeof exp === 'number' ? exp * 1000 - (typeof iat === 'number' ? iat * 1000 : now) : 0
       return { token, kind, renewAt: now + lifeMs / 2, expiresAt: now + lifeMs }
     })
@@ -168,7 +168,7 @@ async function createChallenge(verifier: string): Promise<Record<string, string>
 
 /** The global `fetch` uses neither the proxy variables nor the system's CAs. */
 function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
-  const ca = [...listPublicRoots(), ...privateCa]
+  const ca = [...listDefaultRootCas(), ...privateCa]
   return async (target, { method, headers, body, signal }) => {
     const form = body ? Buffer.from(String(body)) : undefined
     const request = {
@@ -178,7 +178,7 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
       body: form && Readable.from([form]),
     }
     // A form has a code or a token, which must not follow a redirect.
-    const send = form ? fetchWhole : fetchFollowing
+    const send = form ? fetchBuffered : fetchFollowingRedirects
     const { status, headers: received, body: bytes } = await send(new URL(target), request, ca)
     const init = { status, headers: { 'content-type': received['content-type'] ?? '' } }
     // Google's device flow is older than RFC 8628, and has another name for this.

@@ -1,12 +1,12 @@
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
-import { errnoOf } from '../../base/files/storage-error.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 
 const WAIT_MINUTES = 10
 
 /** Where the provider sends the browser after the user has signed in. */
-export interface Redirect extends Disposable {
+export interface LoginRedirectListener extends Disposable {
   /** The same form as `terraform login` uses, so that one registration at the provider serves both. */
   readonly uri: string
   /** The URL of the request that has this `state`. Other requests are turned away. Rejects after ten minutes. */
@@ -14,7 +14,7 @@ export interface Redirect extends Disposable {
 }
 
 /** Listens on the first free port of a range. @throws CommandError if there is none */
-export async function listenForRedirect([first, last]: readonly [number, number]): Promise<Redirect> {
+export async function listenForLoginRedirect([first, last]: readonly [number, number]): Promise<LoginRedirectListener> {
   for (let port = first; port <= last; port++) {
     // A browser may resolve `localhost` to either address, so no other program may have one of them.
     const [ipv4, ipv6] = [createServer(), createServer()]
@@ -32,7 +32,7 @@ export async function listenForRedirect([first, last]: readonly [number, number]
 
 /** Resolves to the error code if that fails, as it does for `::1` on a machine without IPv6. */
 function listen(server: Server, port: number, address: string): Promise<string | undefined> {
-  return once(server.listen(port, address), 'listening').then(() => undefined, errnoOf)
+  return once(server.listen(port, address), 'listening').then(() => undefined, getErrnoCode)
 }
 
 function receive(servers: readonly Server[], uri: string, state: string): Promise<URL> {

@@ -1,22 +1,22 @@
 import { MirrorError } from '../../base/errors.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
-import { type GetToken, keepValid, RENEW_AGAIN_MS } from '../token-renewal.ts'
-import { holdSignals, waitIfEnding } from './held-signals.ts'
+import { createRenewingTokenGetter, type GetToken, TOKEN_RENEWAL_RETRY_MS } from '../token-renewal.ts'
+import { deferExitSignals, waitIfExitPending } from './held-signals.ts'
 import { isSameAccount, LoginFile, type StoredLogin } from './stored-login.ts'
 
 /**
  * Returns a function that gives a valid token of a stored login. It renews the token when half of its life is over.
  * That function throws MirrorError `TOKEN_EXPIRED` if the token has expired and cannot be renewed.
  */
-export function keepRenewed(mirror: URL, stored: StoredLogin): GetToken {
-  const getToken = keepValid(stored, {
+export function createLoginTokenGetter(mirror: URL, stored: StoredLogin): GetToken {
+  const getToken = createRenewingTokenGetter(stored, {
     renew: (rejected) => renew(new LoginFile(mirror), stored, rejected),
     giveUp(error) {
       const message = `your login has expired, and cannot be renewed: ${error.message}\nRun: terramirror login ${mirror}`
       throw new MirrorError('TOKEN_EXPIRED', message, {}, error)
     },
   })
-  return (rejected) => getToken(rejected).finally(waitIfEnding)
+  return (rejected) => getToken(rejected).finally(waitIfExitPending)
 }
 
 /** One process renews at a time. A provider that rotates refresh tokens ends the login if one is used twice. */
@@ -29,12 +29,12 @@ async function renew(file: LoginFile, first: StoredLogin, rejected: string | und
   if (login.refreshToken === undefined) throw new Error('the provider issued no refresh token')
   // This write detects a full disk before the refresh token is used up. It also keeps other commands from queuing up if
   // the provider hangs.
-  await file.write({ ...login, renewAt: Math.min(Date.now() + RENEW_AGAIN_MS, login.expiresAt) })
+  await file.write({ ...login, renewAt: Math.min(Date.now() + TOKEN_RENEWAL_RETRY_MS, login.expiresAt) })
   // Loaded here because most commands find a valid token, and should start fast.
   const { OidcProvider } = await import('./oidc-provider.ts')
   const provider = await OidcProvider.discover(login)
   // The request uses up the refresh token, so the new one must be stored even after Ctrl-C.
-  using _signals = holdSignals()
+  using _signals = deferExitSignals()
   const { tokens, refreshToken = login.refreshToken } = await provider.refresh(login.refreshToken)
   const token = tokens.find((each) =>
     login.kind ? each.kind === login.kind : [readJwtClaims(each.token).aud].flat().includes(login.audience),

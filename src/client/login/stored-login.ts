@@ -22,7 +22,7 @@ const loginTokenSchema = z.object({
   /** Which of the provider's tokens this is. Older releases did not store it, and took the first with the audience. */
   kind: z.enum(['access_token', 'id_token']).optional(),
 })
-export type Token = z.infer<typeof loginTokenSchema>
+export type LoginToken = z.infer<typeof loginTokenSchema>
 
 const storedLoginSchema = z.object({
   // Older releases stored no scopes and parameters.
@@ -85,8 +85,8 @@ export class LoginFile {
   write(login: StoredLogin): Promise<void> {
     const { identity, kind, scopes, parameters } = login
     return withStorageErrors('write', this.path, async () => {
-      await writePrivately(this.path, JSON.stringify(login))
-      await writePrivately(this.#detailsPath, JSON.stringify({ identity, kind, scopes, parameters }))
+      await writeOwnerOnlyFile(this.path, JSON.stringify(login))
+      await writeOwnerOnlyFile(this.#detailsPath, JSON.stringify({ identity, kind, scopes, parameters }))
     })
   }
 
@@ -98,7 +98,7 @@ export class LoginFile {
 }
 
 /** Writes a file that only the owner of its directory can read, even under `sudo` or in a container that mounts it. */
-export async function writePrivately(path: string, text: string): Promise<void> {
+export async function writeOwnerOnlyFile(path: string, text: string): Promise<void> {
   await writeAtomically(path, text, { mode: 0o600 })
   await inheritOwner(path)
 }

@@ -16,7 +16,7 @@ const STORED = 0
 const DEFLATED = 8
 
 /** One entry of a zip, written to a file. */
-export interface Extracted {
+export interface ExtractedZipEntry {
   readonly file: string
   readonly method: number
   /** Offset of the first byte after its data. */
@@ -31,10 +31,10 @@ export interface Extracted {
  * A zip whose entries are inflated while it is still being downloaded. The table of contents comes last, so until then
  * entries are known only by their offsets, and nothing in them is trusted. Files are created beside the zip.
  */
-export class ArrivingZip implements AsyncDisposable {
+export class StreamingZipExtractor implements AsyncDisposable {
   readonly #path: string
   readonly #file: FileHandle
-  readonly #extracted = new Map<number, Extracted>()
+  readonly #extracted = new Map<number, ExtractedZipEntry>()
   readonly #progress = new EventEmitter<{ change: [] }>()
   readonly #signal: AbortSignal
   #size = 0
@@ -49,8 +49,8 @@ export class ArrivingZip implements AsyncDisposable {
   }
 
   /** `maxBytes` limits all that is inflated. The caller disposes of the result. */
-  static async create(path: string, limits: { maxBytes: number; signal: AbortSignal }): Promise<ArrivingZip> {
-    return new ArrivingZip(path, await open(path, 'wx+'), limits)
+  static async create(path: string, limits: { maxBytes: number; signal: AbortSignal }): Promise<StreamingZipExtractor> {
+    return new StreamingZipExtractor(path, await open(path, 'wx+'), limits)
   }
 
   /** Writes the zip, and inflates as much as its local headers allow. Resolves to its SHA-256. */
@@ -88,7 +88,7 @@ export class ArrivingZip implements AsyncDisposable {
   }
 
   /** The entry whose local header is at `offset`. `storedSize` counts only for an entry that is not compressed. */
-  async extract(offset: number, storedSize?: number, signal = this.#signal): Promise<Extracted> {
+  async extract(offset: number, storedSize?: number, signal = this.#signal): Promise<ExtractedZipEntry> {
     const known = this.#extracted.get(offset)
     if (known !== undefined) return known
     const header = await this.#readExactly(offset, LOCAL_HEADER_BYTES)
@@ -104,7 +104,7 @@ export class ArrivingZip implements AsyncDisposable {
     const file = `${this.#path}.${offset}`
     const digest = createHash('sha256')
     const totals = { size: 0, crc32: 0 }
-    const measure = async function* (this: ArrivingZip, chunks: AsyncIterable<Buffer>) {
+    const measure = async function* (this: StreamingZipExtractor, chunks: AsyncIterable<Buffer>) {
       for await (const chunk of chunks) {
         this.#remainingBytes -= chunk.length
         if (this.#remainingBytes < 0) throw new Error('it is larger than the cache')

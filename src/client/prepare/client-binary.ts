@@ -11,7 +11,7 @@ const OVERLAP_BYTES = 128
  * Reads the Go build information, because neither a file's name nor its output is proof. The file is not run.
  * @throws plain system errors
  */
-export async function isClientBinary(path: string): Promise<boolean> {
+export async function isTerraformOrTofuBinary(path: string): Promise<boolean> {
   await using file = await open(path)
   const buffer = Buffer.alloc(CHUNK_BYTES + OVERLAP_BYTES)
   const read = async (position: number, length = buffer.length): Promise<Buffer> =>

@@ -1,10 +1,10 @@
 import { readFileSync, statSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { attempt } from '../../base/errors.ts'
-import { kindOfFile } from '../../terraform/hcl/file-names.ts'
-import { readRootModule } from '../../terraform/hcl/module-needs.ts'
-import { startReading } from '../../terraform/hcl/needs.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
+import { scanRootModule } from '../../terraform/hcl/module-needs.ts'
+import { startRequirementScan } from '../../terraform/hcl/needs.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -20,8 +20,8 @@ export interface DeclaredProviders {
 
 /** The providers that a root module and its local modules require. The client reports unreadable files. */
 export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
-  const reading = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
-  await readRootModule({ tree: openSourceTree(directory), path: '' }, reading)
+  const reading = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
+  await scanRootModule({ tree: openSourceTree(directory), path: '' }, reading)
   const { providers, calls, problems } = reading.needs
   return {
     addresses: providers.map(({ source }) => source),
@@ -32,14 +32,14 @@ export async function readDeclaredProviders({ directory, client }: InitCommand):
 /** The configuration files in and around a directory. `env` has the variables that the client got. */
 export function openSourceTree(directory: string, env: NodeJS.ProcessEnv = {}): SourceTree {
   return new SourceTree({
-    list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(kindOfFile),
-    read: (path) => attempt(() => readText(join(directory, path))),
+    list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(getTerraformFileKind),
+    read: (path) => tryOrUndefined(() => readSmallRegularFile(join(directory, path))),
     environment: new Map(Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : [[name, value]]))),
   })
 }
 
 /** Undefined unless it is a regular file of the size of a configuration. @throws plain system errors */
-export function readText(file: string): string | undefined {
+export function readSmallRegularFile(file: string): string | undefined {
   // A pipe can be read only once, and that must be for the client.
   const found = statSync(file)
   return found.isFile() && found.size <= MAX_FILE_BYTES ? readFileSync(file, 'utf8') : undefined

@@ -1,12 +1,12 @@
 import { realpathSync } from 'node:fs'
 import { normalize, resolve } from 'node:path'
-import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 
 /** A call of a client's `init`, or of its `get`, which installs only modules. */
 export interface InitCommand {
   /** The program and all its arguments. */
   readonly argv: readonly string[]
-  readonly client: Client
+  readonly client: TerraformOrTofu
   /** The root module, after `-chdir`. Absolute, and without symbolic links. */
   readonly directory: string
   /** `.terraform`, or what `TF_DATA_DIR` names. Absolute. */
@@ -34,7 +34,7 @@ const SAFE_OPTIONS = new Set(
 
 /** Undefined for any other command. Options in `TF_CLI_ARGS` and `TF_CLI_ARGS_init` count too. */
 export function parseInitCommand(
-  client: Client,
+  client: TerraformOrTofu,
   argv: readonly string[],
   env: NodeJS.ProcessEnv,
 ): InitCommand | undefined {

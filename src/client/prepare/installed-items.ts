@@ -3,13 +3,13 @@ import { join } from 'node:path'
 import { domainToASCII } from 'node:url'
 import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
-import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
+import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { findRepositoryCall, formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
-import { formatModuleLine } from '../../terraform/protocol/warm-source.ts'
+import { formatRepositoryAddress, parseRepositoryModuleCall } from '../../terraform/protocol/repository-address.ts'
+import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
+import { formatWarmListModuleLine } from '../../terraform/protocol/warm-source.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledProviders } from './installed-providers.ts'
 import { openLockFile } from './lock-entries.ts'
@@ -33,8 +33,9 @@ export async function listInstalledItems(
   { directory, dataDirectory }: InitCommand,
   profile: ClientProfile,
 ): Promise<string[]> {
-  const isServed = (host: string): boolean => findOriginKey(profile.origins, domainToASCII(host) || host) !== undefined
-  const { entries = [] } = await openLockFile(join(directory, LOCK_FILE))
+  const isServed = (host: string): boolean =>
+    matchConfiguredOrigin(profile.origins, domainToASCII(host) || host) !== undefined
+  const { entries = [] } = await openLockFile(join(directory, LOCK_FILE_NAME))
   const providers = (await listInstalledProviders(dataDirectory)).flatMap(({ source, version, platform }) => {
     const { address } = entries.find((entry) => entry.source === source && entry.version === version) ?? {}
     return address && isServed(address.hostname) ? [`${formatProviderAddress(address)} ${version} ${platform}`] : []
@@ -42,11 +43,12 @@ export async function listInstalledItems(
   const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Source: source, Version: version }) => {
     if (version)
       return isServed(source.replace(/\/.*/, '')) ? [`module ${source.replace(/\/\/.*/, '')} ${version}`] : []
-    const { address, ref, subfolder } = findRepositoryCall(source) ?? {}
-    const isIncluded = address !== undefined && matchesRepository(profile.git[address.host]?.include ?? [], address)
+    const { address, ref, subfolder } = parseRepositoryModuleCall(source) ?? {}
+    const isIncluded =
+      address !== undefined && matchesRepositoryPatterns(profile.git[address.host]?.include ?? [], address)
     if (!isIncluded) return []
     const name = formatRepositoryAddress(address)
-    return [`module ${name}`, ...(UNLISTED_REF.test(ref ?? '') ? [] : [formatModuleLine(name, subfolder, ref)])]
+    return [`module ${name}`, ...(UNLISTED_REF.test(ref ?? '') ? [] : [formatWarmListModuleLine(name, subfolder, ref)])]
   })
   return [...providers, ...modules]
 }

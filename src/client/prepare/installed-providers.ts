@@ -17,8 +17,8 @@ import {
   stat,
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
-import { errnoOf, unlessMissing } from '../../base/files/storage-error.ts'
-import type { Manifest } from './provider-store.ts'
+import { fallbackIfMissing, getErrnoCode } from '../../base/files/storage-error.ts'
+import type { UnpackedProviderManifest } from './provider-store.ts'
 
 const STAGING_PREFIX = 'terramirror-'
 /** Earlier releases gave their read-only files this date. */
@@ -34,7 +34,7 @@ export interface InstalledProvider {
 
 type Release = Pick<InstalledProvider, 'source' | 'version'>
 
-export function isSameRelease(a: Release, b: Release): boolean {
+export function isSameProviderVersion(a: Release, b: Release): boolean {
   return a.source === b.source && a.version === b.version
 }
 
@@ -54,16 +54,19 @@ export async function listInstalledProviders(dataDirectory: string): Promise<Ins
  * Whether each file has the right size, and its owner can still write and run it. A `chmod` in another root module also
  * affects hard-linked files.
  */
-export async function isUsable({ path }: InstalledProvider, { files }: Manifest): Promise<boolean> {
+export async function isInstalledProviderUsable(
+  { path }: InstalledProvider,
+  { files }: UnpackedProviderManifest,
+): Promise<boolean> {
   const bits = process.platform === 'win32' ? 0 : 0o300
   for (const { name, size, mode } of files) {
-    const found = await unlessMissing(stat(join(path, name)), undefined)
+    const found = await fallbackIfMissing(stat(join(path, name)), undefined)
     if (found?.size !== size || (mode & ~found.mode & bits) !== 0) return false
   }
   return true
 }
 
-export async function canStart({ path }: InstalledProvider): Promise<boolean> {
+export async function isProviderExecutable({ path }: InstalledProvider): Promise<boolean> {
   const program = (await readdir(path).catch(() => [])).find((name) => name.startsWith('terraform-provider-'))
   return await access(join(path, program ?? 'none'), constants.X_OK).then(
     () => true,
@@ -75,9 +78,9 @@ export async function canStart({ path }: InstalledProvider): Promise<boolean> {
  * Gives a provider its own writable files. Clients reinstall by overwriting, which would affect every root module that
  * shares a file, and fail while one of them runs it.
  */
-export async function unshare({ path }: InstalledProvider): Promise<void> {
+export async function replaceHardLinksWithCopies({ path }: InstalledProvider): Promise<void> {
   // A link leads to a plugin cache or a filesystem mirror of the user's.
-  if (!(await unlessMissing(lstat(path), undefined))?.isDirectory()) return
+  if (!(await fallbackIfMissing(lstat(path), undefined))?.isDirectory()) return
   for (const name of await readdir(path, { recursive: true })) {
     const found = await lstat(join(path, name))
     if (!found.isFile() || (found.nlink === 1 && found.mtimeMs !== FORMER_TIME_MS)) continue
@@ -90,7 +93,7 @@ export async function unshare({ path }: InstalledProvider): Promise<void> {
 }
 
 /** Creates an empty filesystem mirror in `.terraform`, so that it is on the same file system as its destination. */
-export async function createStaging(dataDirectory: string): Promise<string> {
+export async function createStagingDirectory(dataDirectory: string): Promise<string> {
   await mkdir(dataDirectory, { recursive: true })
   return await mkdtemp(join(dataDirectory, `${STAGING_PREFIX}${process.pid}-`))
 }
@@ -99,8 +102,8 @@ export async function createStaging(dataDirectory: string): Promise<string> {
  * Clients install from a filesystem mirror with a symbolic link. This replaces each link with its staged directory, so
  * that `.terraform` is self-contained, and removes the rest. It also finishes the work of a killed process.
  */
-export async function settleStaging(dataDirectory: string): Promise<void> {
-  const names = (await unlessMissing(readdir(dataDirectory), [])).filter((name) => {
+export async function finalizeStagedProviders(dataDirectory: string): Promise<void> {
+  const names = (await fallbackIfMissing(readdir(dataDirectory), [])).filter((name) => {
     const pid = name.startsWith(STAGING_PREFIX) ? Number.parseInt(name.slice(STAGING_PREFIX.length), 10) : 0
     return pid === process.pid || (pid > 0 && !isRunning(pid))
   })
@@ -111,9 +114,9 @@ export async function settleStaging(dataDirectory: string): Promise<void> {
     if (name === undefined) continue
     await rm(path, { force: true })
     const staged = join(dataDirectory, name, relative(join(dataDirectory, 'providers'), path))
-    await unlessMissing(rename(staged, path), undefined).catch(async (error: unknown) => {
+    await fallbackIfMissing(rename(staged, path), undefined).catch(async (error: unknown) => {
       // `providers` may be a volume of its own.
-      if (errnoOf(error) !== 'EXDEV') throw error
+      if (getErrnoCode(error) !== 'EXDEV') throw error
       await cp(staged, path, { recursive: true })
     })
   }
@@ -126,6 +129,6 @@ function isRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0)
   } catch (error) {
-    return errnoOf(error) !== 'ESRCH'
+    return getErrnoCode(error) !== 'ESRCH'
   }
 }

@@ -8,16 +8,16 @@ import { writeAtomically } from '../../base/files/replace-file.ts'
 import {
   checksOutLfsFiles,
   hasLfsRule,
-  LIST_LFS_FILTERS,
-  MAX_POINTER_BYTES,
+  LIST_LFS_FILTERS_ARGS,
+  MAX_LFS_POINTER_BYTES,
   parseLfsPointer,
 } from '../../terraform/protocol/git-lfs.ts'
-import { queryGit } from '../exec/git-configuration.ts'
-import type { Session } from '../exec/session.ts'
+import { readGitOutput } from '../exec/git-configuration.ts'
+import type { ExecSession } from '../exec/session.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledModules } from './installed-items.ts'
-import { createStaging, settleStaging } from './installed-providers.ts'
-import { recallTerragruntModule } from './terragrunt-module.ts'
+import { createStagingDirectory, finalizeStagedProviders } from './installed-providers.ts'
+import { findRecordedTerragruntModule } from './terragrunt-module.ts'
 
 const FETCH_LIMIT_MS = 30 * 60_000
 
@@ -49,13 +49,17 @@ interface FetchOptions {
  */
 export async function restoreLfsFiles(
   init: InitCommand,
-  { session, warn, ...fetching }: FetchOptions & { readonly session: Session; readonly warn: (text: string) => void },
+  {
+    session,
+    warn,
+    ...fetching
+  }: FetchOptions & { readonly session: ExecSession; readonly warn: (text: string) => void },
 ): Promise<string[]> {
   const restored: string[] = []
   for (const each of await listPackages(init, session)) {
     const pointers = await listPointers(each, init)
     if (pointers.length === 0) continue
-    if (!checksOutLfsFiles(queryGit(['config', ...LIST_LFS_FILTERS], fetching.env), fetching.env)) continue
+    if (!checksOutLfsFiles(readGitOutput(['config', ...LIST_LFS_FILTERS_ARGS], fetching.env), fetching.env)) continue
     try {
       const download = await downloadPackage(each, init, fetching)
       for (const pointer of pointers) await replacePointer(pointer, download)
@@ -65,7 +69,7 @@ export async function restoreLfsFiles(
       const problem = `the mirror has only pointers for the Git LFS files of ${each.source}, and its origin did not provide those files`
       warn(`${problem}. Run the command without exec to see why, or set GIT_LFS_SKIP_SMUDGE=1 if you do not need them`)
     } finally {
-      await settleStaging(init.dataDirectory)
+      await finalizeStagedProviders(init.dataDirectory)
     }
   }
   return restored
@@ -73,9 +77,9 @@ export async function restoreLfsFiles(
 
 async function listPackages(
   { directory, dataDirectory, fromModule }: InitCommand,
-  session: Session,
+  session: ExecSession,
 ): Promise<Package[]> {
-  const unit = await recallTerragruntModule(session, resolve(directory))
+  const unit = await findRecordedTerragruntModule(session, resolve(directory))
   const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Key, Source, Version: version }) =>
     version ? [{ source: Source.replace(/\/\/.*/, ''), version, path: join(dataDirectory, 'modules', Key) }] : [],
   )
@@ -105,7 +109,7 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
   if (version && !rules.some(hasLfsRule)) return []
   const pointers: Pointer[] = []
   for (const { directory, file } of files) {
-    const text = (await stat(file)).size < MAX_POINTER_BYTES ? await readFile(file, 'latin1') : ''
+    const text = (await stat(file)).size < MAX_LFS_POINTER_BYTES ? await readFile(file, 'latin1') : ''
     const digest = parseLfsPointer(text)?.sha256
     if (digest !== undefined) pointers.push({ directory, path: relative(directory, file), digest })
   }
@@ -118,7 +122,7 @@ async function downloadPackage(
   { argv: [program = ''], dataDirectory }: InitCommand,
   { env, signal }: FetchOptions,
 ): Promise<string> {
-  const root = await createStaging(dataDirectory)
+  const root = await createStagingDirectory(dataDirectory)
   // The client fails at the missing subdirectory, before it downloads the modules that this one calls.
   const call = { source: `${source}//terramirror-none`, version }
   await writeFile(join(root, 'main.tf.json'), JSON.stringify({ module: { lfs: call } }))

@@ -2,9 +2,9 @@ import { readFile, rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isMirrorError } from '../../base/errors.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
-import { unlessMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing } from '../../base/files/storage-error.ts'
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
-import { findWriter, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
+import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
@@ -14,9 +14,9 @@ import { rewriteLockFile } from '../rewrite-lock-file.ts'
  * A hash of a scheme that no client knows. A client drops it when it installs the provider, sees that the entry has
  * changed, and writes the whole lock file exactly as it would have after finding the other hashes itself.
  */
-export const PENDING = 'terramirror:pending'
+export const PENDING_HASH_MARKER = 'terramirror:pending'
 
-export interface LockEntry {
+export interface LockFileEntry {
   readonly address: ProviderAddress
   /** The address as lock files and `.terraform/providers` spell it. */
   readonly source: string
@@ -25,30 +25,30 @@ export interface LockEntry {
   readonly hashes: readonly string[]
 }
 
-export interface LockFile {
+export interface LockFileSnapshot {
   readonly path: string
   /** Undefined if the file does not exist. */
   readonly text: string | undefined
   /** Undefined if the file is not understood. */
-  readonly entries: readonly LockEntry[] | undefined
+  readonly entries: readonly LockFileEntry[] | undefined
 }
 
 /** The entry of a version that is not locked yet. */
-export function createEntry(address: ProviderAddress, version: Version): LockEntry {
-  return { address, source: spellAddress(address), version, constraints: undefined, hashes: [] }
+export function createLockFileEntry(address: ProviderAddress, version: Version): LockFileEntry {
+  return { address, source: formatLockFileAddress(address), version, constraints: undefined, hashes: [] }
 }
 
-export function spellAddress({ hostname, namespace, type }: ProviderAddress): string {
+export function formatLockFileAddress({ hostname, namespace, type }: ProviderAddress): string {
   return `${displayHostname(hostname)}/${namespace}/${type}`
 }
 
 /** Does not throw: the client reports a file that is invalid or unreadable. */
-export async function openLockFile(path: string): Promise<LockFile> {
-  const text = await unlessMissing(readFile(path, 'utf8'), undefined).catch(() => null)
+export async function openLockFile(path: string): Promise<LockFileSnapshot> {
+  const text = await fallbackIfMissing(readFile(path, 'utf8'), undefined).catch(() => null)
   if (text === null) return { path, text: '', entries: undefined }
   try {
     const providers = await readLockFile(text ?? '')
-    return { path, text, entries: providers.map((each) => ({ ...each, source: spellAddress(each.address) })) }
+    return { path, text, entries: providers.map((each) => ({ ...each, source: formatLockFileAddress(each.address) })) }
   } catch (error) {
     if (isMirrorError(error)) return { path, text, entries: undefined }
     throw error
@@ -63,17 +63,18 @@ export async function openLockFile(path: string): Promise<LockFile> {
  *   then restored, and the client must run again.
  * @throws Error if the file has changed since it was opened; plain system errors
  */
-export async function offerEntries(
-  { path, text, entries: before = [] }: LockFile,
-  offered: readonly LockEntry[],
+export async function writePendingLockEntries(
+  { path, text, entries: before = [] }: LockFileSnapshot,
+  offered: readonly LockFileEntry[],
 ): Promise<(hasSucceeded: boolean) => Promise<boolean>> {
-  const findIn = (entries: readonly LockEntry[], { source }: LockEntry) => entries.find((it) => it.source === source)
+  const findIn = (entries: readonly LockFileEntry[], { source }: LockFileEntry) =>
+    entries.find((it) => it.source === source)
   const written = formatLockFile(
     [
       ...before.filter((entry) => findIn(offered, entry) === undefined),
-      ...offered.map((entry) => ({ ...entry, hashes: [...entry.hashes, PENDING] })),
+      ...offered.map((entry) => ({ ...entry, hashes: [...entry.hashes, PENDING_HASH_MARKER] })),
     ],
-    findWriter(text ?? '', offered),
+    detectLockFileClient(text ?? '', offered),
   )
   // Another `init` or a checkout may have changed it during the downloads.
   if ((await openLockFile(path)).text !== text) throw new Error('the lock file has changed meanwhile')
@@ -82,28 +83,31 @@ export async function offerEntries(
   return async (hasSucceeded) => {
     const { text: now, entries: found } = await openLockFile(path)
     if (now === undefined || found === undefined) return true
-    const after = found.flatMap((entry) => (entry.hashes.includes(PENDING) ? (findIn(before, entry) ?? []) : [entry]))
+    const after = found.flatMap((entry) =>
+      entry.hashes.includes(PENDING_HASH_MARKER) ? (findIn(before, entry) ?? []) : [entry],
+    )
     const hasLostHashes = offered.some((entry) => {
       const locked = findIn(before, entry)?.version
       return locked !== undefined && locked !== entry.version && locked === findIn(found, entry)?.version
     })
     // Another `init` that shares `.terraform/providers` may have installed the provider first.
-    const hasSkipped = hasSucceeded && offered.some((entry) => findIn(found, entry)?.hashes.includes(PENDING))
+    const hasSkipped =
+      hasSucceeded && offered.some((entry) => findIn(found, entry)?.hashes.includes(PENDING_HASH_MARKER))
     const isFinal = !hasLostHashes && !hasSkipped
     // A client does not write a file whose versions and hashes stay the same.
     if (!isFinal || isDeepStrictEqual(summarize(after), summarize(before))) await restoreLockFile({ path, text })
-    else if (found.some(({ hashes }) => hashes.includes(PENDING)))
-      await rewriteLockFile(path, formatLockFile(after, findWriter(now, after)))
+    else if (found.some(({ hashes }) => hashes.includes(PENDING_HASH_MARKER)))
+      await rewriteLockFile(path, formatLockFile(after, detectLockFileClient(now, after)))
     return isFinal
   }
 }
 
 /** Gives a lock file its former text again, or removes it if it had none. Throws plain system errors. */
-export async function restoreLockFile({ path, text }: Pick<LockFile, 'path' | 'text'>): Promise<void> {
+export async function restoreLockFile({ path, text }: Pick<LockFileSnapshot, 'path' | 'text'>): Promise<void> {
   if (text === undefined) await rm(path, { force: true })
   else if ((await readFile(path, 'utf8')) !== text) await rewriteLockFile(path, text)
 }
 
-function summarize(entries: readonly LockEntry[]): Set<string> {
+function summarize(entries: readonly LockFileEntry[]): Set<string> {
   return new Set(entries.map(({ source, version, hashes }) => [source, version, ...hashes.toSorted()].join(' ')))
 }

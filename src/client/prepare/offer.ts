@@ -1,39 +1,51 @@
 import { access, constants, lstat, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { unlessMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing } from '../../base/files/storage-error.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
-import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
-import { findWriter } from '../../terraform/hcl/lock-file-format.ts'
-import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
+import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
+import { detectLockFileClient } from '../../terraform/hcl/lock-file-format.ts'
+import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import { createCacheDirectory } from '../cache-directory.ts'
 import { readDeclaredProviders } from './declared-providers.ts'
 import type { InitCommand } from './init-command.ts'
-import { createStaging, isSameRelease, listInstalledProviders, settleStaging } from './installed-providers.ts'
-import { type LockEntry, type LockFile, offerEntries, openLockFile, PENDING, spellAddress } from './lock-entries.ts'
-import { PLATFORM, type PreparedProvider, prepareProvider, runVersionCommand } from './prepare-provider.ts'
-import { ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
-import { ProviderStore } from './provider-store.ts'
-import { readsVariablesOnce, runTrialInit, type TrialParts } from './trial-init.ts'
-import { findWrapperObstacle, mayBeWrapper } from './wrapper.ts'
+import {
+  createStagingDirectory,
+  finalizeStagedProviders,
+  isSameProviderVersion,
+  listInstalledProviders,
+} from './installed-providers.ts'
+import {
+  formatLockFileAddress,
+  type LockFileEntry,
+  type LockFileSnapshot,
+  openLockFile,
+  PENDING_HASH_MARKER,
+  writePendingLockEntries,
+} from './lock-entries.ts'
+import { CURRENT_PLATFORM, detectClientVersion, type PreparedProvider, prepareProvider } from './prepare-provider.ts'
+import { ProviderInstallationSources, withoutTerragruntPluginCache } from './provider-sources.ts'
+import { UnpackedProviderStore } from './provider-store.ts'
+import { hasPipedVariableFile, runTrialInit, type TrialInitParts } from './trial-init.ts'
+import { findWrapperIncompatibility, mayBeClientWrapper } from './wrapper.ts'
 
 const PARALLEL_PROVIDERS = 6
 const PREPARE_LIMIT_MS = 30 * 60_000
 
-type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'>
+type OfferParts = Omit<TrialInitParts, 'lockFile' | 'sources'>
 
 /** The unpacked providers that are offered to one `init`. */
-export interface Offer {
+export interface PreparedInit {
   /** The command and the environment that make the client take the offer. */
   readonly argv: readonly string[]
   readonly env: NodeJS.ProcessEnv
   /** The versions that the client is expected to install. */
-  readonly expected: readonly LockEntry[]
+  readonly expected: readonly LockFileEntry[]
   /** Why any other version is not expected. */
   readonly otherwise: string
   /** The expected providers that are prepared. */
   readonly providers: readonly PreparedProvider[]
-  readonly store: ProviderStore | undefined
+  readonly store: UnpackedProviderStore | undefined
   /** Leaves the lock file and `.terraform` as the client alone would have. False if that needs another run. */
   withdraw(hasSucceeded: boolean): Promise<boolean>
 }
@@ -43,11 +55,19 @@ export interface Offer {
  * receives the reason for each provider that is left to the client.
  * @throws Error with the reason if no provider can be prepared
  */
-export async function createOffer(init: InitCommand, given: OfferParts, skipped: string[]): Promise<Offer> {
+export async function prepareProvidersForInit(
+  init: InitCommand,
+  given: OfferParts,
+  skipped: string[],
+): Promise<PreparedInit> {
   const { session, connection, runner, env } = given
-  await settleStaging(init.dataDirectory)
-  const lockFile = await openLockFile(join(init.directory, LOCK_FILE))
-  const sources = new ProviderSources(init, await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'), session.settings)
+  await finalizeStagedProviders(init.dataDirectory)
+  const lockFile = await openLockFile(join(init.directory, LOCK_FILE_NAME))
+  const sources = new ProviderInstallationSources(
+    init,
+    await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'),
+    session.settings,
+  )
   const canWriteLockFile = !init.isLockReadOnly && (await isWritable(lockFile.path))
   const { clientVersion, ...forecast } = await predictProviderVersions(
     init,
@@ -57,13 +77,15 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   const { expected } = forecast
   if (expected.length === 0) return { ...forecast, env, providers: [], store: undefined, withdraw: async () => true }
 
-  const store = new ProviderStore(await createCacheDirectory())
+  const store = new UnpackedProviderStore(await createCacheDirectory())
   const signal = AbortSignal.any([runner.interrupted, AbortSignal.timeout(PREPARE_LIMIT_MS)])
   let version = clientVersion === undefined ? undefined : Promise.resolve(clientVersion)
-  const getClientVersion = () => (version ??= runVersionCommand(init, env))
+  const getClientVersion = () => (version ??= detectClientVersion(init, env))
   const parts = { init, env, session, store, connection, canWriteLockFile, getClientVersion, signal }
-  const installed = (await listInstalledProviders(init.dataDirectory)).filter(({ platform }) => platform === PLATFORM)
-  const findInstalled = (entry: LockEntry) => installed.find((each) => isSameRelease(entry, each))
+  const installed = (await listInstalledProviders(init.dataDirectory)).filter(
+    ({ platform }) => platform === CURRENT_PLATFORM,
+  )
+  const findInstalled = (entry: LockFileEntry) => installed.find((each) => isSameProviderVersion(entry, each))
   const limit = new ConcurrencyLimit(PARALLEL_PROVIDERS)
   const results = await Promise.all(
     expected.map((entry) =>
@@ -84,7 +106,8 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   let isFinal = true
   const completed = offered
     .filter(
-      ({ entry, missingHashes }) => missingHashes.length > 0 || (canWriteLockFile && entry.hashes.includes(PENDING)),
+      ({ entry, missingHashes }) =>
+        missingHashes.length > 0 || (canWriteLockFile && entry.hashes.includes(PENDING_HASH_MARKER)),
     )
     .map(({ entry, missingHashes }) => ({ ...entry, hashes: [...entry.hashes, ...missingHashes] }))
   if (completed.length > 0) {
@@ -92,19 +115,19 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     // them.
     const locking = store.lockRootModule(init.directory, signal)
     undo.use(await withWaitNotice(`waiting for another init in ${init.directory}`, locking))
-    const revertEntries = await offerEntries(lockFile, completed)
+    const revertEntries = await writePendingLockEntries(lockFile, completed)
     undo.defer(async () => {
       isFinal = await revertEntries(hasSucceeded)
     })
   }
   const config = `${env.TF_CLI_CONFIG_FILE}.prepared`
   if (offered.length > 0) {
-    undo.defer(() => settleStaging(init.dataDirectory))
-    const staging = await createStaging(init.dataDirectory)
+    undo.defer(() => finalizeStagedProviders(init.dataDirectory))
+    const staging = await createStagingDirectory(init.dataDirectory)
     await writeFile(config, sources.withFilesystemMirror(staging), { mode: 0o600 })
     const mayLink = session.settings.linkMode === 'link'
     for (const { entry, digest, manifest } of offered) {
-      const staged = join(staging, entry.source, entry.version, PLATFORM)
+      const staged = join(staging, entry.source, entry.version, CURRENT_PLATFORM)
       await store.copyTo(digest, manifest, staged, { mayLink })
       const outdated = findInstalled(entry)
       if (outdated === undefined) continue
@@ -114,7 +137,7 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     }
   }
   const opened = undo.move()
-  const offerEnv = offered.length > 0 ? { ...withoutAutomaticCache(env), TF_CLI_CONFIG_FILE: config } : env
+  const offerEnv = offered.length > 0 ? { ...withoutTerragruntPluginCache(env), TF_CLI_CONFIG_FILE: config } : env
   const withdraw = async (isSuccess: boolean): Promise<boolean> => {
     hasSucceeded = isSuccess
     await opened.disposeAsync()
@@ -129,17 +152,17 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
  */
 async function predictProviderVersions(
   init: InitCommand,
-  parts: TrialParts,
+  parts: TrialInitParts,
   canWriteLockFile: boolean,
-): Promise<Pick<Offer, 'expected' | 'otherwise' | 'argv'> & { readonly clientVersion?: string | undefined }> {
+): Promise<Pick<PreparedInit, 'expected' | 'otherwise' | 'argv'> & { readonly clientVersion?: string | undefined }> {
   const { lockFile, sources, env } = parts
   if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
   const locked = lockFile.entries.filter((entry) => !belongsToOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
   const mayChoose = await mayChooseVersions(init, binding, sources)
-  const isWrapped = await mayBeWrapper(init, env)
+  const isWrapped = await mayBeClientWrapper(init, env)
   if (mayChoose || binding.length > 0 || init.fromModule) {
-    const blocker = sources.findBlocker(env) ?? (isWrapped ? await findWrapperObstacle(init, parts) : undefined)
+    const blocker = sources.findBlocker(env) ?? (isWrapped ? await findWrapperIncompatibility(init, parts) : undefined)
     if (blocker !== undefined) throw new Error(blocker)
   }
   const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, argv: init.argv })
@@ -151,10 +174,10 @@ async function predictProviderVersions(
   // A wrapper may react to the trial's failure. Without the wrapper's settings, the client may choose other versions.
   if (isWrapped)
     return withoutTrial('it was not locked, and the client may be started by a wrapper or a version manager')
-  if (await readsVariablesOnce(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
+  if (await hasPipedVariableFile(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 
   const { chosen, clientVersion, hasInstalledModules } = await runTrialInit(init, parts)
-  const withHashes = chosen.map((entry) => locked.find((each) => isSameRelease(each, entry)) ?? entry)
+  const withHashes = chosen.map((entry) => locked.find((each) => isSameProviderVersion(each, entry)) ?? entry)
   return {
     expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],
     clientVersion,
@@ -167,25 +190,31 @@ async function predictProviderVersions(
 /** A lock file with all declared providers is assumed to be complete, so that a typical `init` needs no trial. */
 async function mayChooseVersions(
   init: InitCommand,
-  binding: readonly LockEntry[],
-  sources: ProviderSources,
+  binding: readonly LockFileEntry[],
+  sources: ProviderInstallationSources,
 ): Promise<boolean> {
   const { addresses, mayBeMore } = await readDeclaredProviders(init)
-  const unlocked = addresses.filter((address) => !binding.some(({ source }) => source === spellAddress(address)))
+  const unlocked = addresses.filter(
+    (address) => !binding.some(({ source }) => source === formatLockFileAddress(address)),
+  )
   return (
     unlocked.some((address) => sources.findOtherSource(address) === undefined) || (mayBeMore && binding.length === 0)
   )
 }
 
 /** After a team has switched clients, the entries for the registry of the previous one are dropped, not installed. */
-function belongsToOtherClient({ address }: LockEntry, { text = '' }: LockFile, { client }: InitCommand): boolean {
-  const owner = clientOfRegistry(address.hostname) ?? client
-  return owner !== client && owner === findWriter(text, [])
+function belongsToOtherClient(
+  { address }: LockFileEntry,
+  { text = '' }: LockFileSnapshot,
+  { client }: InitCommand,
+): boolean {
+  const owner = findClientByDefaultRegistry(address.hostname) ?? client
+  return owner !== client && owner === detectLockFileClient(text, [])
 }
 
 /** A symbolic link is left alone. Like the clients, we replace the file, so its own mode matters only on Windows. */
 async function isWritable(file: string): Promise<boolean> {
-  const found = await unlessMissing(lstat(file), undefined)
+  const found = await fallbackIfMissing(lstat(file), undefined)
   const canReplace = await access(dirname(file), constants.W_OK).then(
     () => true,
     () => false,

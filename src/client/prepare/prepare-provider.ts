@@ -2,33 +2,33 @@ import { execFile } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { promisify } from 'node:util'
 import { parseJsonObject } from '../../base/json.ts'
-import type { Session } from '../exec/session.ts'
+import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { findCacheLimit } from '../user-directories.ts'
+import { findCacheSizeLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
-import { canStart, type InstalledProvider, isUsable } from './installed-providers.ts'
-import { type LockEntry, PENDING } from './lock-entries.ts'
-import type { Manifest, ProviderStore } from './provider-store.ts'
+import { type InstalledProvider, isInstalledProviderUsable, isProviderExecutable } from './installed-providers.ts'
+import { type LockFileEntry, PENDING_HASH_MARKER } from './lock-entries.ts'
+import type { UnpackedProviderManifest, UnpackedProviderStore } from './provider-store.ts'
 import {
-  fetchContentHashes,
-  fetchPublishedPackage,
-  fetchVerifiedHash,
-  type PublishedPackage,
-  verifyPackage,
+  fetchKnownH1Hashes,
+  fetchMirrorPackageMetadata,
+  fetchVerifiedH1Hash,
+  type MirrorPackageMetadata,
+  verifyPackageSignature,
 } from './published-package.ts'
 
 const GO_NAMES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386', win32: 'windows' }
 const VERSION_LIMIT_MS = 10_000
 
 /** The platform of this machine in Go's names: `linux_amd64`. */
-export const PLATFORM = [process.platform, process.arch].map((name) => GO_NAMES[name] ?? name).join('_')
+export const CURRENT_PLATFORM = [process.platform, process.arch].map((name) => GO_NAMES[name] ?? name).join('_')
 
-export interface PreparationParts {
+export interface PrepareProviderParts {
   readonly init: InitCommand
   readonly env: NodeJS.ProcessEnv
-  readonly session: Session
+  readonly session: ExecSession
   readonly connection: MirrorConnection
-  readonly store: ProviderStore
+  readonly store: UnpackedProviderStore
   readonly canWriteLockFile: boolean
   /** See `detectClientVersion`. */
   readonly getClientVersion: () => Promise<string>
@@ -36,9 +36,9 @@ export interface PreparationParts {
 }
 
 /** A provider that is unpacked, and that matches its locked hashes or else its signature. */
-export interface PreparedProvider extends PublishedPackage {
-  readonly entry: LockEntry
-  readonly manifest: Manifest
+export interface PreparedProvider extends MirrorPackageMetadata {
+  readonly entry: LockFileEntry
+  readonly manifest: UnpackedProviderManifest
   /** True if `.terraform` has it already, so that the client needs no offer. */
   readonly isInstalled: boolean
   /** True if this call fetched the archive. */
@@ -54,14 +54,14 @@ export interface PreparedProvider extends PublishedPackage {
  * @throws Error with the reason if the provider must be left to the client
  */
 export async function prepareProvider(
-  entry: LockEntry,
+  entry: LockFileEntry,
   installed: InstalledProvider | undefined,
-  parts: PreparationParts,
+  parts: PrepareProviderParts,
 ): Promise<PreparedProvider | undefined> {
   const { init, env, session, connection, store, canWriteLockFile, signal } = parts
   const isLocked = (text: string): boolean => entry.hashes.includes(text)
-  const request = { client: init.client, env, platform: PLATFORM, signal }
-  const published = await fetchPublishedPackage(connection, entry, request)
+  const request = { client: init.client, env, platform: CURRENT_PLATFORM, signal }
+  const published = await fetchMirrorPackageMetadata(connection, entry, request)
   const { digest } = published
   const stored = await store.find(digest)
   const hasHashes = entry.hashes.length > 0
@@ -69,23 +69,23 @@ export async function prepareProvider(
   if (!hasHashes) {
     await parts.getClientVersion()
     const key = `signature of ${hash('sha256', `${entry.source} ${published.checksums}`)}`
-    verifier = await session.once(key, () => verifyPackage(connection, published, signal), signal)
+    verifier = await session.once(key, () => verifyPackageSignature(connection, published, signal), signal)
   }
   // The client rewrites an entry only when it installs the provider.
-  const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING))
-  const isKept = mayKeep && (stored === undefined || (await isUsable(installed, stored)))
+  const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING_HASH_MARKER))
+  const isKept = mayKeep && (stored === undefined || (await isInstalledProviderUsable(installed, stored)))
   if (isKept && stored !== undefined && isLocked(stored.h1)) {
     return { ...published, entry, manifest: stored, isInstalled: true, isNew: false, missingHashes: [] }
   }
   if (isKept || !canWriteLockFile) {
-    const hashes = stored ? [stored.h1] : await fetchContentHashes(connection, entry, request)
+    const hashes = stored ? [stored.h1] : await fetchKnownH1Hashes(connection, entry, request)
     const isMissing = hashes.length > 0 && !hashes.some(isLocked)
-    if (isKept && !isMissing && (await canStart(installed))) return undefined
+    if (isKept && !isMissing && (await isProviderExecutable(installed))) return undefined
     if (!canWriteLockFile && isMissing)
-      throw new Error(`the lock file is read-only and has no h1: hash for ${PLATFORM}`)
+      throw new Error(`the lock file is read-only and has no h1: hash for ${CURRENT_PLATFORM}`)
   }
 
-  const assertLocked = (manifest: Manifest): Manifest => {
+  const assertLocked = (manifest: UnpackedProviderManifest): UnpackedProviderManifest => {
     const isMatch = isLocked(`zh:${digest}`) || (isLocked(manifest.h1) && !manifest.hasDirectoryEntries)
     if (isMatch || !hasHashes) return manifest
     throw new Error('it matches no hash in the lock file')
@@ -98,7 +98,7 @@ export async function prepareProvider(
     isTrusted: async (h1) =>
       isLocked(h1) ||
       h1 === (await session.loadResult(resultKey)) ||
-      (!session.settings.isBuiltIn && h1 === (await fetchVerifiedHash(connection, entry, request))),
+      (!session.settings.isBuiltIn && h1 === (await fetchVerifiedH1Hash(connection, entry, request))),
     unpack: async (work) => {
       isNew = true
       const unpacked = assertLocked(await download(published, work, parts))
@@ -113,23 +113,23 @@ export async function prepareProvider(
 }
 
 async function download(
-  { archive, digest }: PublishedPackage,
+  { archive, digest }: MirrorPackageMetadata,
   work: string,
-  { connection, signal }: PreparationParts,
-): Promise<Manifest> {
+  { connection, signal }: PrepareProviderParts,
+): Promise<UnpackedProviderManifest> {
   const { unpackProvider } = await import('./unpack-provider.ts')
   const response = await connection.request(archive, { signal })
   if (response.statusCode !== 200) throw await connection.readRejection(response)
-  return await unpackProvider(response, { work, digest, maxBytes: findCacheLimit(), signal }).finally(() =>
+  return await unpackProvider(response, { work, digest, maxBytes: findCacheSizeLimit(), signal }).finally(() =>
     response.destroy(),
   )
 }
 
 async function findMissingHashes(
-  entry: LockEntry,
+  entry: LockFileEntry,
   [h1 = '', ...signed]: readonly string[],
-  { declaredHashes }: PublishedPackage,
-  { init, canWriteLockFile, getClientVersion }: PreparationParts,
+  { declaredHashes }: MirrorPackageMetadata,
+  { init, canWriteLockFile, getClientVersion }: PrepareProviderParts,
 ): Promise<string[]> {
   const isMissing = (text: string): boolean => !entry.hashes.includes(text)
   if (![h1, ...signed, ...declaredHashes].some(isMissing) || (init.isLockReadOnly && !isMissing(h1))) return []
@@ -143,14 +143,14 @@ async function findMissingHashes(
  * Runs the client's `version` command in the directory of the `init`, where a version manager makes the same choice.
  * @throws Error unless the client is built for this platform
  */
-export async function runVersionCommand(
+export async function detectClientVersion(
   { argv: [program = ''] }: InitCommand,
   env: NodeJS.ProcessEnv,
 ): Promise<string> {
   const options = { env: { ...env, CHECKPOINT_DISABLE: '1', TF_CLI_ARGS: '' }, timeout: VERSION_LIMIT_MS }
   const { stdout } = await promisify(execFile)(program, ['version', '-json'], options).catch(() => ({ stdout: '' }))
   const { terraform_version: version, platform } = parseJsonObject(stdout.slice(stdout.indexOf('{'))) ?? {}
-  if (typeof version === 'string' && platform === PLATFORM) return version
+  if (typeof version === 'string' && platform === CURRENT_PLATFORM) return version
   if (typeof platform === 'string') throw new Error(`the client is built for ${platform}`)
   throw new Error(`"${program} version -json" did not tell the client's platform`)
 }

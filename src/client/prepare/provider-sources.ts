@@ -1,30 +1,30 @@
 import { readdirSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { type ClientSettings, readClientSettings } from '../../terraform/hcl/client-settings.ts'
-import { createArgument, createBlock, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
+import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/client-settings.ts'
+import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
-import { SourceRules } from '../../terraform/hcl/provider-patterns.ts'
-import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
+import { InstallationMethodMatcher } from '../../terraform/hcl/provider-patterns.ts'
+import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { SessionSettings } from '../exec/session.ts'
-import { findClientDirectory } from '../exec/user-cli-configuration.ts'
-import { findHome } from '../user-directories.ts'
+import type { ExecSessionSettings } from '../exec/session.ts'
+import { findTerraformUserDirectory } from '../exec/user-cli-configuration.ts'
+import { findHomeDirectory } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
 
-type Forwarded = Pick<SessionSettings, 'url' | 'origins'>
+type Forwarded = Pick<ExecSessionSettings, 'url' | 'origins'>
 
 /** Where one `init` looks for providers, by the CLI configuration that `exec` wrote. */
-export class ProviderSources {
+export class ProviderInstallationSources {
   readonly #init: InitCommand
   readonly #text: string
-  readonly #settings: ClientSettings
+  readonly #settings: ParsedCliConfig
   readonly #mirror: Forwarded
 
   constructor(init: InitCommand, cliConfiguration: string, mirror: Forwarded) {
     this.#mirror = mirror
     this.#init = init
     this.#text = cliConfiguration
-    this.#settings = readClientSettings(cliConfiguration, init.client)
+    this.#settings = parseCliConfig(cliConfiguration, init.client)
   }
 
   /** Why one more filesystem mirror could change the result of this `init`; undefined if it cannot. */
@@ -32,7 +32,8 @@ export class ProviderSources {
     const { pluginCache } = this.#settings
     if (!this.#init.hasOnlySafeOptions) return 'init has an option that may change where providers come from'
     if (this.#init.isDataDirectoryAmbiguous) return 'TF_DATA_DIR starts with ".." below a symbolic link'
-    if (pluginCache?.text || withoutAutomaticCache(env).TF_PLUGIN_CACHE_DIR) return 'a plugin cache directory is set'
+    if (pluginCache?.text || withoutTerragruntPluginCache(env).TF_PLUGIN_CACHE_DIR)
+      return 'a plugin cache directory is set'
     return this.#findOverride(env)
   }
 
@@ -55,7 +56,7 @@ export class ProviderSources {
     const { installations } = this.#settings
     if (!this.#mirror.origins.includes(address.hostname)) return 'the mirror does not serve its registry'
     if (!this.#isForwarded(address.hostname)) return "your host block or Terragrunt's provider cache installs it"
-    const rules = new SourceRules(CLIENTS[this.#init.client].registry)
+    const rules = new InstallationMethodMatcher(TERRAFORM_CLIS[this.#init.client].registry)
     const matching = installations[0]?.methods.filter((method) => rules.matches(method, address))
     const isDirect = matching === undefined || (matching.length > 0 && matching.every(({ kind }) => kind === 'direct'))
     return isDirect ? undefined : 'provider_installation in the CLI configuration has another source for it, or none'
@@ -67,12 +68,12 @@ export class ProviderSources {
     const { items } = parseHcl1(this.#text.replaceAll(`${forwarder}v1/providers/`, url)).root
     const toPattern = (origin: string) => `${origin}/*/*`
     const direct = [
-      createArgument('include', origins.map(toPattern)),
-      createArgument('exclude', origins.filter((origin) => !this.#isForwarded(origin)).map(toPattern)),
+      createHcl1Argument('include', origins.map(toPattern)),
+      createHcl1Argument('exclude', origins.filter((origin) => !this.#isForwarded(origin)).map(toPattern)),
     ]
     return formatHcl1([
       ...items.filter(({ keys }) => keys[0] !== 'provider_installation'),
-      createBlock(['provider_installation'], [createBlock(['direct'], direct)]),
+      createHcl1Block(['provider_installation'], [createHcl1Block(['direct'], direct)]),
     ])
   }
 
@@ -80,11 +81,11 @@ export class ProviderSources {
   withFilesystemMirror(path: string): string {
     const { items } = parseHcl1(this.#text).root
     const block = items.find(({ keys }) => keys[0] === 'provider_installation')
-    const methods = block?.value.kind === 'object' ? block.value.items : [createBlock(['direct'], [])]
-    const mirror = createBlock(['filesystem_mirror'], [createArgument('path', path)])
+    const methods = block?.value.kind === 'object' ? block.value.items : [createHcl1Block(['direct'], [])]
+    const mirror = createHcl1Block(['filesystem_mirror'], [createHcl1Argument('path', path)])
     return formatHcl1([
       ...items.filter((item) => item !== block),
-      createBlock(['provider_installation'], [mirror, ...methods]),
+      createHcl1Block(['provider_installation'], [mirror, ...methods]),
     ])
   }
 
@@ -98,7 +99,7 @@ export class ProviderSources {
  * Terragrunt gives OpenTofu a plugin cache by default. A client would fill it with links to the offered directories,
  * which are gone afterward. A cache that the user chose stays, since the user may rely on its contents.
  */
-export function withoutAutomaticCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+export function withoutTerragruntPluginCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { TF_PLUGIN_CACHE_DIR: directory = '', ...rest } = env
   return /[\\/]terragrunt(?:-cache)?[\\/]providers$/.test(directory) ? rest : env
 }
@@ -106,15 +107,15 @@ export function withoutAutomaticCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv
 /** The directories that clients search when the CLI configuration has no `provider_installation` block. */
 function listImpliedMirrors({ directory }: InitCommand, env: NodeJS.ProcessEnv): string[] {
   const data = [
-    env.XDG_DATA_HOME || join(findHome(), '.local/share'),
+    env.XDG_DATA_HOME || join(findHomeDirectory(), '.local/share'),
     ...(env.XDG_DATA_DIRS || '/usr/local/share:/usr/share').split(delimiter),
   ]
   return [
     join(directory, 'terraform.d'),
     'terraform.d',
-    findClientDirectory(),
+    findTerraformUserDirectory(),
     ...data.flatMap((each) => [join(each, 'terraform'), join(each, 'opentofu')]),
-    ...[findHome(), '/'].map((each) => join(each, 'Library/Application Support/io.terraform')),
+    ...[findHomeDirectory(), '/'].map((each) => join(each, 'Library/Application Support/io.terraform')),
     ...(env.APPDATA ? [join(env.APPDATA, 'HashiCorp/Terraform')] : []),
   ].map((each) => join(each, 'plugins'))
 }

@@ -20,12 +20,12 @@ import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import { unlessMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory } from '../directory-lock.ts'
 
 /** Names that every file system stores as they are. Other providers are left to the client. */
-export const PLAIN_NAME = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
+export const PORTABLE_FILE_NAME_PATTERN = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
 
 /** Earlier releases made all files read-only. */
 const FORMER_MODES = new Map([
@@ -34,7 +34,7 @@ const FORMER_MODES = new Map([
 ])
 
 const storedFileSchema = z.object({
-  name: z.string().regex(PLAIN_NAME),
+  name: z.string().regex(PORTABLE_FILE_NAME_PATTERN),
   size: z.number(),
   mode: z.int().min(0).max(0o777),
 })
@@ -47,13 +47,13 @@ const storedManifestSchema = z.object({
 })
 
 /** What an entry claims to contain. Anyone who can change the cache can change this too, so it proves nothing. */
-export interface Manifest extends z.infer<typeof storedManifestSchema> {
+export interface UnpackedProviderManifest extends z.infer<typeof storedManifestSchema> {
   readonly files: z.infer<typeof storedFileSchema>[]
 }
 
 interface Source {
   readonly isTrusted: (h1: string) => Promise<boolean>
-  readonly unpack: (work: string) => Promise<Manifest>
+  readonly unpack: (work: string) => Promise<UnpackedProviderManifest>
   readonly signal: AbortSignal
 }
 
@@ -67,7 +67,7 @@ interface Source {
  *     work/DIGEST/                    a download, with its lock
  *     work/root-HASH/                 the lock of a root module
  */
-export class ProviderStore {
+export class UnpackedProviderStore {
   readonly #cache: string
 
   constructor(cacheDirectory: string) {
@@ -78,12 +78,12 @@ export class ProviderStore {
    * Undefined if the provider is missing, or if a file's size has changed. Repairs a mode or owner that was changed
    * through a hard link. The content is not read, because the client checks it against the lock file.
    */
-  async find(digest: string): Promise<Manifest | undefined> {
+  async find(digest: string): Promise<UnpackedProviderManifest | undefined> {
     const stored = await this.#readManifest(digest)
     if (stored === undefined) return undefined
-    const files: Manifest['files'] = []
+    const files: UnpackedProviderManifest['files'] = []
     for (const { name, size, mode: recorded } of stored.files) {
-      const found = await unlessMissing(lstat(this.getFilePath(digest, name)), undefined)
+      const found = await fallbackIfMissing(lstat(this.getFilePath(digest, name)), undefined)
       const mode = recorded ?? FORMER_MODES.get((found?.mode ?? 0) & 0o777)
       if (!found?.isFile() || found.size !== size || mode === undefined) return undefined
       if (!hasMode(found, mode)) await this.#replace(this.getFilePath(digest, name), mode)
@@ -113,7 +113,7 @@ export class ProviderStore {
    * one process at a time unpacks a provider.
    * @throws any error of `unpack`. Nothing is stored then.
    */
-  async getOrUnpack(digest: string, { isTrusted, unpack, signal }: Source): Promise<Manifest> {
+  async getOrUnpack(digest: string, { isTrusted, unpack, signal }: Source): Promise<UnpackedProviderManifest> {
     const known = await this.find(digest)
     if (known !== undefined && (await isTrusted(known.h1))) return known
     await using _lock = await lockDirectory(join(this.#cache, 'work', digest), signal)
@@ -148,7 +148,12 @@ export class ProviderStore {
    * Puts the files into `target` so that they outlive the entry: as clones, else as hard links if `mayLink`, else as
    * copies. They get the current time, as if the client had just unpacked them.
    */
-  async copyTo(digest: string, { files }: Manifest, target: string, { mayLink }: { mayLink: boolean }): Promise<void> {
+  async copyTo(
+    digest: string,
+    { files }: UnpackedProviderManifest,
+    target: string,
+    { mayLink }: { mayLink: boolean },
+  ): Promise<void> {
     const now = new Date()
     for (const { name } of files) {
       const [from, to] = [this.getFilePath(digest, name), join(target, name)]
@@ -166,16 +171,16 @@ export class ProviderStore {
   }
 
   /** Hashes every file, and removes the entry if its `h1:` hash does not match. Resolves to true if it was removed. */
-  async removeIfDamaged(digest: string, { files, h1 }: Manifest): Promise<boolean> {
+  async removeIfDamaged(digest: string, { files, h1 }: UnpackedProviderManifest): Promise<boolean> {
     const contents = new Map<string, { sha256: string }>()
     for (const { name } of files) {
       const found = createHash('sha256')
       const source = createReadStream(this.getFilePath(digest, name), { highWaterMark: 1024 * 1024 })
-      await unlessMissing(pipeline(source, found, { end: false }), undefined)
+      await fallbackIfMissing(pipeline(source, found, { end: false }), undefined)
       contents.set(name, { sha256: found.digest('hex') })
     }
-    const { hash1 } = await import('../../terraform/verify/package-h1.ts')
-    if (hash1([...contents.keys()], contents) === h1) return false
+    const { computeH1Hash } = await import('../../terraform/verify/package-h1.ts')
+    if (computeH1Hash([...contents.keys()], contents) === h1) return false
     await this.remove(digest)
     return true
   }
@@ -183,7 +188,7 @@ export class ProviderStore {
   async remove(digest: string): Promise<void> {
     const removed = join(this.#cache, 'work', `removed-${randomUUID()}`)
     await mkdir(dirname(removed), { recursive: true })
-    await unlessMissing(rename(this.#entry(digest), removed), undefined)
+    await fallbackIfMissing(rename(this.#entry(digest), removed), undefined)
     await rm(removed, { recursive: true, force: true })
   }
 
@@ -191,16 +196,16 @@ export class ProviderStore {
   async trim(limit: number): Promise<void> {
     await this.#removeAbandoned()
     const entries = []
-    for (const digest of await unlessMissing(readdir(join(this.#cache, 'providers')), [])) {
+    for (const digest of await fallbackIfMissing(readdir(join(this.#cache, 'providers')), [])) {
       const { files = [] } = (await this.#readManifest(digest)) ?? {}
-      const used = await unlessMissing(stat(join(this.#entry(digest), 'manifest.json')), { mtimeMs: 0 })
+      const used = await fallbackIfMissing(stat(join(this.#entry(digest), 'manifest.json')), { mtimeMs: 0 })
       entries.push({ digest, usedAt: used.mtimeMs, bytes: files.reduce((sum, { size }) => sum + size, 0) })
     }
     let remaining =
       limit -
-      (await measure(join(this.#cache, 'mirror', 'blobs'))) -
-      (await measure(join(this.#cache, 'mirror', 'git'))) -
-      (await measure(join(this.#cache, 'programs')))
+      (await measureDirectorySize(join(this.#cache, 'mirror', 'blobs'))) -
+      (await measureDirectorySize(join(this.#cache, 'mirror', 'git'))) -
+      (await measureDirectorySize(join(this.#cache, 'programs')))
     for (const { digest, bytes } of entries.sort((a, b) => b.usedAt - a.usedAt)) {
       remaining -= bytes
       if (remaining < 0 || bytes === 0) await this.remove(digest)
@@ -208,11 +213,11 @@ export class ProviderStore {
   }
 
   async #removeAbandoned(): Promise<void> {
-    for (const name of await unlessMissing(readdir(join(this.#cache, 'work')), [])) {
+    for (const name of await fallbackIfMissing(readdir(join(this.#cache, 'work')), [])) {
       const work = join(this.#cache, 'work', name)
       if (name.startsWith('removed-')) await rm(work, { recursive: true, force: true })
       else if (name.startsWith('root-')) await rmdir(work).catch(() => undefined)
-      else if (await unlessMissing(stat(join(work, 'unpacking')), undefined)) {
+      else if (await fallbackIfMissing(stat(join(work, 'unpacking')), undefined)) {
         await using lock = await lockDirectory(work, AbortSignal.abort()).catch(() => undefined)
         if (lock !== undefined) await rm(join(work, 'unpacking'), { recursive: true, force: true })
       }
@@ -220,7 +225,7 @@ export class ProviderStore {
   }
 
   async #readManifest(digest: string): Promise<z.infer<typeof storedManifestSchema> | undefined> {
-    const text = await unlessMissing(readFile(join(this.#entry(digest), 'manifest.json')), '')
+    const text = await fallbackIfMissing(readFile(join(this.#entry(digest), 'manifest.json')), '')
     return storedManifestSchema.safeParse(parseJsonObject(text)).data
   }
 
@@ -235,9 +240,9 @@ function hasMode(file: Stats, mode: number): boolean {
 }
 
 /** The bytes of all files below a directory. */
-export async function measure(directory: string): Promise<number> {
-  const entries = await unlessMissing(readdir(directory, { recursive: true, withFileTypes: true }), [])
+export async function measureDirectorySize(directory: string): Promise<number> {
+  const entries = await fallbackIfMissing(readdir(directory, { recursive: true, withFileTypes: true }), [])
   const files = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name))
-  const sizes = await Promise.all(files.map((file) => unlessMissing(stat(file), { size: 0 })))
+  const sizes = await Promise.all(files.map((file) => fallbackIfMissing(stat(file), { size: 0 })))
   return sizes.reduce((sum, { size }) => sum + size, 0)
 }

@@ -1,11 +1,11 @@
 import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
-import { CLIENTS, type Client } from '../../terraform/protocol/client-configuration.ts'
+import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import { readSigningKeys } from '../../terraform/verify/signing-keys.ts'
-import { type MirrorConnection, resolveLink } from '../mirror-connection.ts'
-import type { LockEntry } from './lock-entries.ts'
+import { type MirrorConnection, resolveRelativeLink } from '../mirror-connection.ts'
+import type { LockFileEntry } from './lock-entries.ts'
 
 const downloadMetadataSchema = z.object({
   protocols: z.array(z.string()).nullish(),
@@ -25,7 +25,7 @@ const downloadMetadataSchema = z.object({
 const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
 /** The mirror's metadata for one provider version and platform. */
-export interface PublishedPackage {
+export interface MirrorPackageMetadata {
   /** SHA-256 of the archive. */
   readonly digest: string
   /** Path of the archive at the mirror. */
@@ -45,24 +45,29 @@ export interface PublishedPackage {
  * Requests what the client would request before the archive, so the mirror's policy applies.
  * @throws Error if the mirror rejects it, or if the client might
  */
-export async function fetchPublishedPackage(
+export async function fetchMirrorPackageMetadata(
   connection: MirrorConnection,
-  { address, version }: LockEntry,
-  { client, env, platform, signal }: { client: Client; env: NodeJS.ProcessEnv; platform: string; signal: AbortSignal },
-): Promise<PublishedPackage> {
+  { address, version }: LockFileEntry,
+  {
+    client,
+    env,
+    platform,
+    signal,
+  }: { client: TerraformOrTofu; env: NodeJS.ProcessEnv; platform: string; signal: AbortSignal },
+): Promise<MirrorPackageMetadata> {
   const path = `v1/providers/${formatProviderPath({ address })}/${version}/download/${platform.replace('_', '/')}`
   const { data } = downloadMetadataSchema.safeParse(parseJsonObject(await connection.fetch(path, signal)))
   if (data?.shasums_url === undefined) throw new Error('the registry publishes no checksums for it')
   const { protocols, signing_keys: keys } = data
   if (protocols?.length && !protocols.some((each) => /^[56]\b/.test(each)))
     throw new Error('its plugin protocol is not 5 or 6')
-  const isOwnRegistry = client === 'tofu' && address.hostname === CLIENTS.tofu.registry
+  const isOwnRegistry = client === 'tofu' && address.hostname === TERRAFORM_CLIS.tofu.registry
   const isSigned = !!keys?.gpg_public_keys?.length
   if (!isSigned && (!isOwnRegistry || env.OPENTOFU_ENFORCE_GPG_VALIDATION === 'true'))
     throw new Error('it is not signed')
   if (isSigned && client === 'tofu' && env.OPENTOFU_ENFORCE_GPG_EXPIRATION === 'true')
     throw new Error('OPENTOFU_ENFORCE_GPG_EXPIRATION makes the client check its key')
-  const checksums = await connection.fetch(resolveLink(path, data.shasums_url), signal)
+  const checksums = await connection.fetch(resolveRelativeLink(path, data.shasums_url), signal)
   const lines = checksums.toString().trimEnd().split('\n')
   // Clients treat any other line in ways of their own.
   if (!lines.every((line) => /^[\da-f]{64} {2}[^\s*]\S*$/.test(line)))
@@ -70,11 +75,11 @@ export async function fetchPublishedPackage(
   if (!lines.includes(`${data.shasum}  ${data.filename}`)) throw new Error('its checksum is not in its SHA256SUMS')
   return {
     digest: data.shasum,
-    archive: resolveLink(path, data.download_url),
+    archive: resolveRelativeLink(path, data.download_url),
     signedHashes: lines.map((line) => `zh:${line.slice(0, 64)}`),
     declaredHashes: isOwnRegistry ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
     checksums,
-    signature: resolveLink(path, data.shasums_signature_url ?? ''),
+    signature: resolveRelativeLink(path, data.shasums_signature_url ?? ''),
     keys: (keys?.gpg_public_keys ?? []).map((key) => key.ascii_armor),
   }
 }
@@ -84,9 +89,9 @@ export async function fetchPublishedPackage(
  * @returns what verified the package, for the summary
  * @throws Error with the reason
  */
-export async function verifyPackage(
+export async function verifyPackageSignature(
   connection: MirrorConnection,
-  { checksums, signature, keys }: PublishedPackage,
+  { checksums, signature, keys }: MirrorPackageMetadata,
   signal: AbortSignal,
 ): Promise<string> {
   if (keys.length === 0) return 'checksum only (not signed)'
@@ -99,9 +104,9 @@ export async function verifyPackage(
 }
 
 /** The `h1:` hashes of a package. Empty unless the mirror has the archive or the registry states them. */
-export async function fetchContentHashes(
+export async function fetchKnownH1Hashes(
   connection: MirrorConnection,
-  entry: LockEntry,
+  entry: LockFileEntry,
   { platform, signal }: { platform: string; signal: AbortSignal },
 ): Promise<string[]> {
   const body = await connection.fetch(`providers/${formatProviderPath(entry)}/${entry.version}.json`, signal)
@@ -110,15 +115,15 @@ export async function fetchContentHashes(
 }
 
 /** The `h1:` hash that the mirror computed from the verified archive, or undefined if it reports none. */
-export async function fetchVerifiedHash(
+export async function fetchVerifiedH1Hash(
   connection: MirrorConnection,
-  entry: LockEntry,
+  entry: LockFileEntry,
   { platform, signal }: { platform: string; signal: AbortSignal },
 ): Promise<string | undefined> {
   const path = `v1/providers/${formatProviderPath(entry)}/${entry.version}/hashes/${platform}`
   return LockHashes.safeParse(parseJsonObject(await connection.fetch(path, signal).catch(() => ''))).data?.h1
 }
 
-function formatProviderPath({ address: { hostname, namespace, type } }: Pick<LockEntry, 'address'>): string {
+function formatProviderPath({ address: { hostname, namespace, type } }: Pick<LockFileEntry, 'address'>): string {
   return `${hostname}/${encodeURIComponent(namespace)}/${encodeURIComponent(type)}`
 }

@@ -1,22 +1,22 @@
 import { join } from 'node:path'
-import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
+import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { CommandRunner, Ending } from '../exec/child-process.ts'
-import type { Session } from '../exec/session.ts'
-import type { OpenMirror } from '../mirror-connection.ts'
-import { findCacheLimit } from '../user-directories.ts'
+import type { CommandExitStatus, CommandRunner } from '../exec/child-process.ts'
+import type { ExecSession } from '../exec/session.ts'
+import type { ConnectedMirror } from '../mirror-connection.ts'
+import { findCacheSizeLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledItems } from './installed-items.ts'
-import { isSameRelease, listInstalledProviders, unshare } from './installed-providers.ts'
-import { type LockEntry, openLockFile } from './lock-entries.ts'
-import { createOffer } from './offer.ts'
-import { PLATFORM, type PreparedProvider } from './prepare-provider.ts'
+import { isSameProviderVersion, listInstalledProviders, replaceHardLinksWithCopies } from './installed-providers.ts'
+import { type LockFileEntry, openLockFile } from './lock-entries.ts'
+import { prepareProvidersForInit } from './offer.ts'
+import { CURRENT_PLATFORM, type PreparedProvider } from './prepare-provider.ts'
 
-export interface InitParts {
-  readonly session: Session
+export interface RunInitParts {
+  readonly session: ExecSession
   /** Undefined if it cannot be reached. */
-  readonly mirror: OpenMirror | undefined
+  readonly mirror: ConnectedMirror | undefined
   readonly runner: CommandRunner
   readonly env: NodeJS.ProcessEnv
   readonly warn: (text: string) => void
@@ -29,16 +29,16 @@ export interface InitParts {
  */
 export async function runInit(
   init: InitCommand,
-  parts: InitParts,
+  parts: RunInitParts,
   { isRetry = false, prepare = parts.session.settings.prepare } = {},
-): Promise<Ending> {
+): Promise<CommandExitStatus> {
   const { session, mirror, runner, env, warn } = parts
   const skipped: string[] = []
   const listInstalled = async () => (mirror ? await listInstalledItems(init, mirror.profile) : [])
   const before = await listInstalled()
   const offer =
     init.installsProviders && prepare && mirror
-      ? await createOffer(init, { ...parts, connection: mirror.connection }, skipped).catch(
+      ? await prepareProvidersForInit(init, { ...parts, connection: mirror.connection }, skipped).catch(
           (error: Error) => void skipped.push(error.message),
         )
       : undefined
@@ -65,23 +65,23 @@ export async function runInit(
   const unmirrored = listUnmirrored(session)
   const direct = unmirrored.length === 0 ? [] : await listInstalledItems(init, { origins: unmirrored, git: {} })
   const unexpected = added.filter(
-    (item) => item.endsWith(PLATFORM) && offer?.expected.map(formatWarmLine).includes(item) === false,
+    (item) => item.endsWith(CURRENT_PLATFORM) && offer?.expected.map(formatWarmLine).includes(item) === false,
   )
   const used = providers.filter(({ entry }) => installed.includes(formatWarmLine(entry)))
   const present = skipped.length > 0 ? await listInstalledProviders(init.dataDirectory) : []
-  const absent = offer?.expected.filter((entry) => !present.some((each) => isSameRelease(entry, each))) ?? []
+  const absent = offer?.expected.filter((entry) => !present.some((each) => isSameProviderVersion(entry, each))) ?? []
   // After a success, an absent provider was not needed. After a failure, the mirror's errors are reported as the client
   // received them.
   const reasons = skipped.filter((text) =>
     exitStatus === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
   )
-  const lockFile = join(init.directory, LOCK_FILE)
+  const lockFile = join(init.directory, LOCK_FILE_NAME)
   const hasFailed = exitStatus !== 0 && typeof exitStatus === 'number' && !runner.interrupted.aborted
   await Promise.allSettled([
     hasFailed &&
       reportRequirements(init, parts).catch((error: Error) => warn(`cannot tell what init needed: ${error.message}`)),
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror?.connection.reportUse(provider.archive)),
-    providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
+    providers.some(({ isNew }) => isNew) && store?.trim(findCacheSizeLimit()),
     session.addReport({
       prepared: used
         .filter((each) => !each.isInstalled)
@@ -95,19 +95,19 @@ export async function runInit(
   return exitStatus
 }
 
-async function reportRequirements(init: InitCommand, { session, env, runner }: InitParts): Promise<void> {
-  const { readInitNeeds } = await import('./init-needs.ts')
-  const needs = await readInitNeeds(init, { env, session }, runner.interrupted)
+async function reportRequirements(init: InitCommand, { session, env, runner }: RunInitParts): Promise<void> {
+  const { readInitRequirements } = await import('./init-needs.ts')
+  const needs = await readInitRequirements(init, { env, session }, runner.interrupted)
   const addresses = needs.map(({ address }) => address)
   await session.addReport({ needs, bypassed: describeUnmirrored(addresses, session) })
 }
 
 /** The public registries that clients contact directly. A hidden registry looks the same as an unconfigured one. */
-function listUnmirrored({ settings }: Session): string[] {
+function listUnmirrored({ settings }: ExecSession): string[] {
   return Object.values(DEFAULT_REGISTRIES).filter((host) => !settings.origins.includes(host))
 }
 
-function describeUnmirrored(items: readonly string[], session: Session): string[] {
+function describeUnmirrored(items: readonly string[], session: ExecSession): string[] {
   return listUnmirrored(session)
     .filter((host) => items.some((item) => item.includes(`${host}/`)))
     .map((host) => `any download from ${host} (not mirrored; the operator can add it to "origins" or to your policy)`)
@@ -117,17 +117,17 @@ function describeUnmirrored(items: readonly string[], session: Session): string[
 async function copyUnpreparedProviders(
   init: InitCommand,
   prepared: readonly PreparedProvider[],
-  { settings }: Session,
+  { settings }: ExecSession,
 ): Promise<void> {
-  const { entries = [] } = await openLockFile(join(init.directory, LOCK_FILE))
+  const { entries = [] } = await openLockFile(join(init.directory, LOCK_FILE_NAME))
   for (const each of await listInstalledProviders(init.dataDirectory)) {
     const entry = entries.find(({ source }) => source === each.source)
-    const isOutdated = !init.isUpgrade && entry !== undefined && !isSameRelease(entry, each)
-    const isLeftAlone = isOutdated || prepared.some(({ entry }) => isSameRelease(entry, each))
-    if (!isLeftAlone || settings.linkMode === 'copy') await unshare(each)
+    const isOutdated = !init.isUpgrade && entry !== undefined && !isSameProviderVersion(entry, each)
+    const isLeftAlone = isOutdated || prepared.some(({ entry }) => isSameProviderVersion(entry, each))
+    if (!isLeftAlone || settings.linkMode === 'copy') await replaceHardLinksWithCopies(each)
   }
 }
 
-function formatWarmLine({ address, version }: LockEntry): string {
-  return `${formatProviderAddress(address)} ${version} ${PLATFORM}`
+function formatWarmLine({ address, version }: LockFileEntry): string {
+  return `${formatProviderAddress(address)} ${version} ${CURRENT_PLATFORM}`
 }

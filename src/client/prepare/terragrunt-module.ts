@@ -1,13 +1,13 @@
 import { hash } from 'node:crypto'
 import { sep } from 'node:path'
-import type { Session } from '../exec/session.ts'
+import type { ExecSession } from '../exec/session.ts'
 
 /* Which `tfr:///` module Terragrunt has put in a directory. It names that directory after the SHA-1 of the source. */
 
 const DIRECTORY_NAME = /^[\w-]{27}$/
 
-export async function rememberTerragruntModule(
-  session: Session,
+export async function recordTerragruntModule(
+  session: ExecSession,
   { registry, address, version }: { registry: string; address: string; version: string },
 ): Promise<void> {
   await session.storeResult(
@@ -17,8 +17,8 @@ export async function rememberTerragruntModule(
 }
 
 /** The module that has come through this session and contains `path`. `directory` is the top of its package. */
-export async function recallTerragruntModule(
-  session: Session,
+export async function findRecordedTerragruntModule(
+  session: ExecSession,
   path: string,
 ): Promise<{ source: string; version: string; directory: string } | undefined> {
   const names = path.split(sep)

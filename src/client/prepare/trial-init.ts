@@ -7,16 +7,22 @@ import type { AddressInfo } from 'node:net'
 import { join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { stripVTControlCharacters } from 'node:util'
-import { kindOfFile } from '../../terraform/hcl/file-names.ts'
+import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../terraform/protocol/versions/version.ts'
 import type { CommandRunner } from '../exec/child-process.ts'
-import type { Session } from '../exec/session.ts'
+import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { InitCommand } from './init-command.ts'
-import { createEntry, type LockEntry, type LockFile, openLockFile, restoreLockFile } from './lock-entries.ts'
-import { PLATFORM } from './prepare-provider.ts'
-import { type ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
+import {
+  createLockFileEntry,
+  type LockFileEntry,
+  type LockFileSnapshot,
+  openLockFile,
+  restoreLockFile,
+} from './lock-entries.ts'
+import { CURRENT_PLATFORM } from './prepare-provider.ts'
+import { type ProviderInstallationSources, withoutTerragruntPluginCache } from './provider-sources.ts'
 
 const REGISTRY_REQUEST = /^((?:[^/]+\/){2}[^/]+)\/(?:versions|([^/]+)\/download\/(\w+\/\w+))$/
 /** What clients print about the modules that they install. The real `init` finds them installed, and says nothing. */
@@ -24,20 +30,20 @@ const MODULE_PROGRESS = /^(?:Upgrading modules|Downloading |- \S+ in )/
 /** What a trial needs of a data directory to see the same modules. */
 const MODULE_STATE = ['modules/modules.json', 'environment']
 
-type OnChoice = (entry: LockEntry, client: { readonly version: string; readonly platform: string }) => void
+type OnChoice = (entry: LockFileEntry, client: { readonly version: string; readonly platform: string }) => void
 
-export interface TrialParts {
-  readonly lockFile: LockFile
-  readonly sources: ProviderSources
-  readonly session: Session
+export interface TrialInitParts {
+  readonly lockFile: LockFileSnapshot
+  readonly sources: ProviderInstallationSources
+  readonly session: ExecSession
   readonly connection: MirrorConnection
   readonly runner: CommandRunner
   readonly env: NodeJS.ProcessEnv
 }
 
-export interface Trial {
+export interface TrialInitResult {
   /** The versions that the client would install from the mirror, without hashes. Empty if it failed before choosing. */
-  readonly chosen: readonly LockEntry[]
+  readonly chosen: readonly LockFileEntry[]
   /** The same as from `detectClientVersion`. Undefined if the requests did not reveal it. */
   readonly clientVersion: string | undefined
   /** True if the trial has installed all modules. */
@@ -50,15 +56,15 @@ export interface Trial {
  * if the data directory is new. Otherwise, it changes nothing there, and downloads missing modules for itself.
  * @throws plain system errors
  */
-export async function runTrialInit(init: InitCommand, parts: TrialParts): Promise<Trial> {
+export async function runTrialInit(init: InitCommand, parts: TrialInitParts): Promise<TrialInitResult> {
   const { lockFile, sources, session, runner, env } = parts
   await using opened = new AsyncDisposableStack()
-  const chosen: LockEntry[] = []
+  const chosen: LockFileEntry[] = []
   let clientVersion: string | undefined
   const onChoice: OnChoice = (entry, client) => {
     chosen.push(entry)
     // Terraform 0.13 has no lock file.
-    if (client.platform === PLATFORM && /^[1-9]/.test(client.version)) clientVersion = client.version
+    if (client.platform === CURRENT_PLATFORM && /^[1-9]/.test(client.version)) clientVersion = client.version
   }
   const registry = await startRegistry(onChoice, parts, opened)
   const work = opened.adopt(await mkdtemp(join(session.directory, 'trial-')), (path) => rm(path, { recursive: true }))
@@ -81,7 +87,7 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
   const exitStatus = await runner.run(
     [...init.argv, '-backend=false', '-input=false', ...(skipsModules ? ['-get=false'] : [])],
     {
-      ...withoutAutomaticCache(env),
+      ...withoutTerragruntPluginCache(env),
       ...(!isInPlace && { TF_DATA_DIR: work }),
       TF_CLI_CONFIG_FILE: config,
       CHECKPOINT_DISABLE: '1',
@@ -94,8 +100,8 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
 }
 
 /** A pipe rules out a trial, which would consume the real `init`'s variables, or choose modules without them. */
-export async function readsVariablesOnce({ directory, variableFiles }: InitCommand): Promise<boolean> {
-  const automatic = (await readdir(directory)).filter((name) => kindOfFile(name) === 'variables')
+export async function hasPipedVariableFile({ directory, variableFiles }: InitCommand): Promise<boolean> {
+  const automatic = (await readdir(directory)).filter((name) => getTerraformFileKind(name) === 'variables')
   return [...variableFiles, ...automatic]
     .map((name) => resolve(directory, name))
     .some(
@@ -103,7 +109,7 @@ export async function readsVariablesOnce({ directory, variableFiles }: InitComma
     )
 }
 
-async function hasLostEntries({ path, entries: before = [] }: LockFile): Promise<boolean> {
+async function hasLostEntries({ path, entries: before = [] }: LockFileSnapshot): Promise<boolean> {
   const { entries = before } = await openLockFile(path)
   return before.some(({ source }) => !entries.some((entry) => entry.source === source))
 }
@@ -111,7 +117,7 @@ async function hasLostEntries({ path, entries: before = [] }: LockFile): Promise
 /** Resolves to the URL that takes the place of the mirror's `v1/providers/`. */
 async function startRegistry(
   onChoice: OnChoice,
-  { sources, connection, runner }: TrialParts,
+  { sources, connection, runner }: TrialInitParts,
   opened: AsyncDisposableStack,
 ): Promise<string> {
   const base = `/${randomBytes(24).toString('hex')}/`
@@ -124,7 +130,7 @@ async function startRegistry(
     if (text !== undefined) {
       const version = parseVersion(decodeURIComponent(text))
       const client = { version: String(headers['x-terraform-version']), platform: platform.replace('/', '_') }
-      if (version !== undefined) onChoice(createEntry(address, version), client)
+      if (version !== undefined) onChoice(createLockFileEntry(address, version), client)
       return void outgoing.writeHead(403).end()
     }
     const request = { headers: { 'accept-encoding': headers['accept-encoding'] ?? '' }, signal: runner.interrupted }

@@ -1,10 +1,10 @@
 import { chmod, mkdir, rename, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { openPromise } from 'yauzl'
-import { hash1 } from '../../terraform/verify/package-h1.ts'
-import { findUnixMode, findUnsafety } from '../../terraform/verify/package-safety.ts'
-import { ArrivingZip } from './arriving-zip.ts'
-import { type Manifest, PLAIN_NAME } from './provider-store.ts'
+import { computeH1Hash } from '../../terraform/verify/package-h1.ts'
+import { findZipSafetyProblem, getZipEntryUnixMode } from '../../terraform/verify/package-safety.ts'
+import { StreamingZipExtractor } from './arriving-zip.ts'
+import { PORTABLE_FILE_NAME_PATTERN, type UnpackedProviderManifest } from './provider-store.ts'
 
 /**
  * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the same file modes as a
@@ -14,26 +14,27 @@ import { type Manifest, PLAIN_NAME } from './provider-store.ts'
 export async function unpackProvider(
   source: AsyncIterable<Buffer>,
   { work, digest, ...limits }: { work: string; digest: string; maxBytes: number; signal: AbortSignal },
-): Promise<Manifest> {
+): Promise<UnpackedProviderManifest> {
   const path = join(work, 'archive.zip')
-  await using extractor = await ArrivingZip.create(path, limits)
+  await using extractor = await StreamingZipExtractor.create(path, limits)
   if ((await extractor.receive(source)) !== digest) throw new Error('the archive does not match its checksum')
-  const unsafeEntry = await findUnsafety(path)
+  const unsafeEntry = await findZipSafetyProblem(path)
   if (unsafeEntry !== undefined) throw new Error(unsafeEntry)
   const zip = await openPromise(path, { decodeStrings: false })
-  const files: Manifest['files'] = []
+  const files: UnpackedProviderManifest['files'] = []
   const contents = new Map<string, { sha256: string }>()
   const directories: string[] = []
   try {
     for await (const entry of zip.eachEntry()) {
       const name = entry.fileNameRaw.toString('latin1')
-      if (!PLAIN_NAME.test(name.replace(/\/$/, ''))) throw new Error(`it has a file named ${JSON.stringify(name)}`)
+      if (!PORTABLE_FILE_NAME_PATTERN.test(name.replace(/\/$/, '')))
+        throw new Error(`it has a file named ${JSON.stringify(name)}`)
       if (name.endsWith('/')) {
         directories.push(name)
         continue
       }
       // Without a Unix mode, only the read-only attribute of MS-DOS counts.
-      const mode = findUnixMode(entry) ?? (entry.externalFileAttributes & 1 ? 0o444 : 0o666)
+      const mode = getZipEntryUnixMode(entry) ?? (entry.externalFileAttributes & 1 ? 0o444 : 0o666)
       if ((mode & 0o7000) !== 0) throw new Error(`${name} has a setuid, setgid or sticky bit`)
       if ((mode & 0o400) === 0) throw new Error(`${name} has no read permission`)
       const found = await extractor.extract(entry.relativeOffsetOfLocalHeader, entry.compressedSize)
@@ -57,5 +58,5 @@ export async function unpackProvider(
   }
   const empty = directories.find((directory) => !files.some(({ name }) => name.startsWith(directory)))
   if (empty !== undefined) throw new Error(`it has the empty directory ${empty}`)
-  return { h1: hash1([...contents.keys()], contents), hasDirectoryEntries: directories.length > 0, files }
+  return { h1: computeH1Hash([...contents.keys()], contents), hasDirectoryEntries: directories.length > 0, files }
 }

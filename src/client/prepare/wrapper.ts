@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process'
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { type CommandRunner, findOnPath } from '../exec/child-process.ts'
 import { resolveWindowsCommand } from '../exec/windows-command.ts'
-import { isClientBinary } from './client-binary.ts'
+import { isTerraformOrTofuBinary } from './client-binary.ts'
 import type { InitCommand } from './init-command.ts'
-import { withoutAutomaticCache } from './provider-sources.ts'
+import { withoutTerragruntPluginCache } from './provider-sources.ts'
 
 /** A script may use these for `init` alone, so that no other command shows them. */
 const SETTINGS = /TF_DATA_DIR|TF_PLUGIN_CACHE_DIR|TF_CLI_CONFIG_FILE|TF_CLI_ARGS|-chdir|-lockfile|-plugin-dir/
@@ -20,14 +20,14 @@ interface Probe {
 }
 
 /** False only if the command is certain to start the client's own binary. */
-export async function mayBeWrapper({ argv }: InitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
+export async function mayBeClientWrapper({ argv }: InitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
   const file =
     process.platform === 'win32' ? resolveWindowsCommand(argv, env)?.file : findOnPath(argv[0] ?? '', env.PATH)
-  return file === undefined || !(await isClientBinary(file).catch(() => false))
+  return file === undefined || !(await isTerraformOrTofuBinary(file).catch(() => false))
 }
 
 /** Why a wrapper may make the client use other files than the prepared ones. Undefined if nothing suggests that. */
-export async function findWrapperObstacle(init: InitCommand, probe: Probe): Promise<string | undefined> {
+export async function findWrapperIncompatibility(init: InitCommand, probe: Probe): Promise<string | undefined> {
   const file = findOnPath(init.argv[0] ?? '', probe.env.PATH)
   if (file === undefined || process.platform === 'win32') return undefined
   const text = (await stat(file)).size < MAX_SCRIPT_BYTES ? await readFile(file, 'utf8') : ''
@@ -46,7 +46,7 @@ export async function findWrapperObstacle(init: InitCommand, probe: Probe): Prom
 async function receivesSettings({ argv: [program = '', first = ''] }: InitCommand, probe: Probe): Promise<boolean> {
   const config = `${probe.env.TF_CLI_CONFIG_FILE}.probe`
   const env: NodeJS.ProcessEnv = {
-    ...withoutAutomaticCache(probe.env),
+    ...withoutTerragruntPluginCache(probe.env),
     TF_CLI_CONFIG_FILE: config,
     CHECKPOINT_DISABLE: '1',
     PWD: process.cwd(),

@@ -6,7 +6,7 @@ const UNITS = [
 ] as const
 
 /** Formats an API timestamp in its largest unit: `3 d ago`, `now`, or `never` for null. `now` is in milliseconds. */
-export function formatAge(time: string | null, now = Date.now()): string {
+export function formatTimeAgo(time: string | null, now = Date.now()): string {
   if (time === null) return 'never'
   const passed = now - Date.parse(time)
   if (Number.isNaN(passed)) return time

@@ -1,20 +1,20 @@
 import { createInterface } from 'node:readline/promises'
-import { wrongUse } from '../command-error.ts'
-import { printable } from './printable.ts'
+import { usageError } from '../command-error.ts'
+import { sanitizeForTerminal } from './printable.ts'
 
 /** @throws CommandError (usage) if there is no terminal */
-export function assertCanAsk(): void {
+export function assertCanPrompt(): void {
   if (process.stdin.isTTY && process.stderr.isTTY) return
-  throw wrongUse('cannot ask for confirmation without a terminal; add --yes')
+  throw usageError('cannot ask for confirmation without a terminal; add --yes')
 }
 
 /** Asks a question on the terminal; only `y` and `yes` are a yes. */
-export async function confirm(question: string): Promise<boolean> {
+export async function promptForConfirmation(question: string): Promise<boolean> {
   const terminal = createInterface({ input: process.stdin, output: process.stderr })
   try {
     // Ctrl-D and Ctrl-C count as no. They close the terminal, and the prompt never resolves.
     const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')))
-    const answer = await Promise.race([terminal.question(`${printable(question)} [y/N] `), closed])
+    const answer = await Promise.race([terminal.question(`${sanitizeForTerminal(question)} [y/N] `), closed])
     return /^y(es)?$/i.test(answer.trim())
   } finally {
     terminal.close()

@@ -1,6 +1,6 @@
 import { styleText } from 'node:util'
 import { CommandError } from '../command-error.ts'
-import { printable } from './printable.ts'
+import { sanitizeForTerminal } from './printable.ts'
 
 const NOTICE_AFTER_MS = 5_000
 
@@ -17,7 +17,7 @@ const STYLES = [
  * @throws CommandError with exit code 0 if the pipe was closed (`| head`), or 1 for any other write error
  */
 export function print(text: string): Promise<void> {
-  return printRaw(colorize(printable(text)))
+  return printRaw(colorize(sanitizeForTerminal(text)))
 }
 
 /** Writes a value to standard output as one line of JSON. Waits and throws like {@link print}. */
@@ -26,8 +26,8 @@ export function printJson(value: unknown): Promise<void> {
 }
 
 /** Prints a message for people on standard error; each line begins with the program's name. */
-export function note(text: string): void {
-  const lines = printable(text).split('\n')
+export function printNotice(text: string): void {
+  const lines = sanitizeForTerminal(text).split('\n')
   process.stderr.write(lines.map((line) => `terramirror: ${line}\n`).join(''))
 }
 
@@ -55,6 +55,6 @@ function colorize(text: string): string {
 
 /** Awaits `work`, and tells the user what the command is waiting for if that takes long. */
 export async function withWaitNotice<T>(text: string, work: Promise<T>): Promise<T> {
-  using _notice = setTimeout(note, NOTICE_AFTER_MS, text)
+  using _notice = setTimeout(printNotice, NOTICE_AFTER_MS, text)
   return await work
 }

@@ -1,4 +1,4 @@
-export interface Column<Row> {
+export interface TextTableColumn<Row> {
   readonly title: string
   /** For numbers. */
   readonly align?: 'right'
@@ -6,12 +6,12 @@ export interface Column<Row> {
 }
 
 /** A table that is printed page by page. Columns widen to fit new rows, and never shrink. */
-export class Table<Row> {
-  readonly #columns: readonly Column<Row>[]
+export class TextTable<Row> {
+  readonly #columns: readonly TextTableColumn<Row>[]
   readonly #widths: number[]
   #hasTitles = false
 
-  constructor(columns: readonly Column<Row>[]) {
+  constructor(columns: readonly TextTableColumn<Row>[]) {
     this.#columns = columns
     this.#widths = columns.map(({ title }) => title.length)
   }

@@ -1,15 +1,15 @@
 import { hash } from 'node:crypto'
 import { domainToASCII } from 'node:url'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
-import type { ClientFile } from '../client-rule.ts'
-import { type Finding, findingsAbout } from '../finding.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
+import type { LoadedCliConfigFile } from '../client-rule.ts'
+import { createFindingFactory, type DoctorFinding } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
-import { readUrlToken, withoutCredentials } from './url-credentials.ts'
+import { readUrlToken, stripUrlCredentials } from './url-credentials.ts'
 
-const report = findingsAbout('client file')
+const report = createFindingFactory('client file')
 
 /** A `network_mirror`, or a service of a `host` block, that points a client at a mirror. */
-export interface ClientRoute {
+export interface ClientRouteToMirror {
   /** The base URL, without credentials. */
   readonly mirror: URL
   /** `FILE:LINE`. */
@@ -20,10 +20,10 @@ export interface ClientRoute {
 }
 
 /** The routes of a configuration, each with the token that clients send. */
-export function findRoutes(file: ClientFile): ClientRoute[] {
+export function findRoutesToMirror(file: LoadedCliConfigFile): ClientRouteToMirror[] {
   const { settings, formatLocation } = file
   const stored = findStoredTokens(file)
-  const route = (text: string, line: number, origin?: string): ClientRoute[] => {
+  const route = (text: string, line: number, origin?: string): ClientRouteToMirror[] => {
     const [, base = ''] =
       /^(https?:.*\/)(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)\/[^/]+)\/$/.exec(text) ?? []
     const url = URL.parse(base)
@@ -34,7 +34,7 @@ export function findRoutes(file: ClientFile): ClientRoute[] {
     const header = named && { ...named, isUnderOrigin: origin !== undefined }
     // Clients prefer stored credentials to a password in the URL, and the mirror prefers the path to both.
     const token = inUrl?.isInPath ? inUrl : (header ?? inUrl)
-    return [{ mirror: withoutCredentials(url), location: formatLocation(line), label, token }]
+    return [{ mirror: stripUrlCredentials(url), location: formatLocation(line), label, token }]
   }
   const networkMirrors = settings.installations[0]?.methods.filter(({ kind }) => kind === 'network_mirror') ?? []
   return [
@@ -46,9 +46,9 @@ export function findRoutes(file: ClientFile): ClientRoute[] {
 }
 
 /** Reports credentials that are not sent to the mirror, and mirror tokens that are sent to another host. */
-export function judgeCredentials(file: ClientFile): Finding[] {
+export function checkClientCredentials(file: LoadedCliConfigFile): DoctorFinding[] {
   const { origins, auth } = file.context.config
-  const routes = findRoutes(file)
+  const routes = findRoutesToMirror(file)
   const digests = Object.values(auth?.tokens ?? {}).map(({ sha256 }) => sha256)
   const isMirrorToken = (value: string) =>
     value.startsWith('tmr_') ||
@@ -64,7 +64,7 @@ export function judgeCredentials(file: ClientFile): Finding[] {
       const text = `${source}: the credentials of ${host} are not sent to ${withPort.host}: the label lacks the port`
       return [report.warning(text, `Write credentials "${withPort.host}".`)]
     }
-    if (findOriginKey(Object.keys(origins), host) === undefined || !isMirrorToken(value)) return []
+    if (matchConfiguredOrigin(Object.keys(origins), host) === undefined || !isMirrorToken(value)) return []
     const text = `${source}: a token of the mirror is sent to ${host}, because no host block routes that name to the mirror`
     const remedy = 'Revoke the token. To get both blocks, run: terramirror client-config --token --protocol host.'
     return [report.problem(text, remedy)]
@@ -76,7 +76,7 @@ function findStoredTokens({
   settings,
   formatLocation,
   context,
-}: ClientFile): (ClientToken & { readonly host: string })[] {
+}: LoadedCliConfigFile): (ClientToken & { readonly host: string })[] {
   const variables = Object.entries(context.env).flatMap(([source, value]) => {
     const name = /^TF_TOKEN_(.+)/.exec(source)?.[1]?.replaceAll('__', '-').replaceAll('_', '.')
     return name && value ? [{ host: normalize(name), value, source }] : []

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
-import { loadText } from '../../base/files/text-file.ts'
-import { isBearerToken, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
-import { type Finding, findingsAbout } from '../finding.ts'
+import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { isBearerToken, TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { createFindingFactory, type DoctorFinding } from '../finding.ts'
 
 /** A static token or a JWT. */
 export interface ClientToken {
@@ -16,14 +16,14 @@ export interface ClientToken {
 }
 
 /** Reads the token from `--token-file`, or else from the environment. Returns a finding if it is unusable. */
-export async function readGivenToken(
+export async function readTokenFromFileOrEnv(
   file: string | undefined,
   cwd: string,
   env: NodeJS.ProcessEnv,
-): Promise<ClientToken | Finding | undefined> {
-  const source = file ?? TOKEN_VARIABLE
-  const read = file === undefined ? { text: env[TOKEN_VARIABLE] ?? '' } : await loadText(resolve(cwd, file))
-  const report = findingsAbout('token')
+): Promise<ClientToken | DoctorFinding | undefined> {
+  const source = file ?? TOKEN_ENV_VARIABLE
+  const read = file === undefined ? { text: env[TOKEN_ENV_VARIABLE] ?? '' } : await tryReadTextFile(resolve(cwd, file))
+  const report = createFindingFactory('token')
   // The message omits the file name, because people pass the token itself by mistake.
   if ('problem' in read)
     return report.problem(`the file of --token-file ${read.problem}`, 'Pass a file that contains the token.')

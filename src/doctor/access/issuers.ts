@@ -3,39 +3,48 @@ import { join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { Issuers, type IssuersParts } from '../../server/access/issuers.ts'
-import { recordFile } from '../../server/store/disk/record-path.ts'
-import { KeySet, parseJsonAs } from '../../server/upstream/openid-issuer.ts'
-import type { CheckContext } from '../check-context.ts'
-import { type Finding, findingsAbout } from '../finding.ts'
-import { openUpstreams } from '../origins.ts'
+import { OidcIssuerConnector, type OidcIssuerConnectorParts } from '../../server/access/issuers.ts'
+import { recordFilePath } from '../../server/store/disk/record-path.ts'
+import { JsonWebKeySet, parseJsonWithSchema } from '../../server/upstream/openid-issuer.ts'
+import type { DoctorContext } from '../check-context.ts'
+import { createFindingFactory, type DoctorFinding } from '../finding.ts'
+import { openDoctorUpstreams } from '../origins.ts'
 
 const USE_FILE = 'Save the key set from the issuer\'s jwks_uri, and set "keys" of the identity to that file.'
 const CHECK_CONNECTION = 'Check issuer, caFile, tokenFile and allowPrivateAddresses of the identity, or set "keys".'
 
 /** An identity with the keys that the mirror would use for it, if any. */
-export interface CheckedIdentity {
+export interface IdentityCheckResult {
   readonly config: IdentityConfig
-  readonly keys: KeySet | undefined
-  readonly finding: Finding
+  readonly keys: JsonWebKeySet | undefined
+  readonly finding: DoctorFinding
 }
 
 /** Loads each identity's keys as the mirror does. Makes no connections for a sealed mirror or with `--offline`. */
-export async function checkIssuers(context: CheckContext): Promise<CheckedIdentity[]> {
+export async function checkOidcIssuers(context: DoctorContext): Promise<IdentityCheckResult[]> {
   const { config, isOffline, log, now } = context
   const identities = config.auth?.identities ?? []
   if (identities.length === 0) return []
-  await using upstreams = config.mode === 'sealed' || isOffline ? undefined : await openUpstreams(context)
-  const issuers = new Issuers({ upstreams, records: readOnlyRecords(config.stateDir), now: () => now().getTime(), log })
+  await using upstreams = config.mode === 'sealed' || isOffline ? undefined : await openDoctorUpstreams(context)
+  const issuers = new OidcIssuerConnector({
+    upstreams,
+    records: readOnlyRecords(config.stateDir),
+    now: () => now().getTime(),
+    log,
+  })
   return await Promise.all(identities.map((each) => checkIssuer(each, issuers, context)))
 }
 
-async function checkIssuer(config: IdentityConfig, issuers: Issuers, context: CheckContext): Promise<CheckedIdentity> {
+async function checkIssuer(
+  config: IdentityConfig,
+  issuers: OidcIssuerConnector,
+  context: DoctorContext,
+): Promise<IdentityCheckResult> {
   const { name, issuer, keys: file } = config
-  const report = findingsAbout(`identity ${name}`)
+  const report = createFindingFactory(`identity ${name}`)
   const all = context.config.auth?.identities ?? []
   const stored = file === undefined ? await issuers.findStoredKeys(config, all) : undefined
-  const fallBack = (finding: Finding) => ({ config, keys: stored, finding })
+  const fallBack = (finding: DoctorFinding) => ({ config, keys: stored, finding })
   const reportUnavailable = (text: string, remedy: string) =>
     fallBack(
       stored ? report.warning(`${text}; keys from an earlier fetch stay in use`, remedy) : report.problem(text, remedy),
@@ -60,10 +69,13 @@ async function checkIssuer(config: IdentityConfig, issuers: Issuers, context: Ch
 }
 
 /** The real store would save fetched keys, and move a damaged record away. */
-function readOnlyRecords(stateDir: string): IssuersParts['records'] {
+function readOnlyRecords(stateDir: string): OidcIssuerConnectorParts['records'] {
   return {
     get: async (key) =>
-      parseJsonAs(KeySet, await readFile(join(stateDir, 'records', recordFile(key)), 'utf8').catch(() => '')),
+      parseJsonWithSchema(
+        JsonWebKeySet,
+        await readFile(join(stateDir, 'records', recordFilePath(key)), 'utf8').catch(() => ''),
+      ),
     put: async () => undefined,
   }
 }

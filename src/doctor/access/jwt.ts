@@ -1,19 +1,19 @@
 import { decodeJwt, type JWTPayload } from 'jose'
-import { attempt, type MirrorError } from '../../base/errors.ts'
+import { type MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { silentLog } from '../../base/log.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { findClaim, findUnmatched, isAddressedTo } from '../../server/access/claims.ts'
-import { Identities, type Identity } from '../../server/access/identities.ts'
-import { IssuerKeys } from '../../server/access/issuer-keys.ts'
+import { findJwtClaim, findUnmatchedClaims, matchesIssuerAndAudience } from '../../server/access/claims.ts'
+import { type IdentityWithKeys, JwtVerifier } from '../../server/access/identities.ts'
+import { IssuerKeyCache } from '../../server/access/issuer-keys.ts'
 import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
-import { CLAIM_LEFT_OUT } from '../../terraform/protocol/login.ts'
-import type { CheckContext } from '../check-context.ts'
-import type { Finding, FindingsAbout } from '../finding.ts'
-import type { CheckedIdentity } from './issuers.ts'
+import { OMITTED_CLAIM_MESSAGE } from '../../terraform/protocol/login.ts'
+import type { DoctorContext } from '../check-context.ts'
+import type { DoctorFinding, FindingFactory } from '../finding.ts'
+import type { IdentityCheckResult } from './issuers.ts'
 
 /** The result of checking a token against the configuration, and the `auth` entry whose policy applies. */
-export interface TokenMatch {
-  readonly finding: Finding
+export interface TokenAccountMatch {
+  readonly finding: DoctorFinding
   readonly account?: { readonly policy?: string }
   /** True if the mirror would not treat its holder as anonymous either. */
   readonly isRejected?: boolean
@@ -23,22 +23,24 @@ export interface TokenMatch {
  * Reports which identity a JWT matches, or why none does. Returns undefined if the token is not a JWT. Claims are
  * compared first, so a token that expired on its way to the operator still shows what its job would see.
  */
-export async function matchJwt(
+export async function matchJwtToIdentity(
   token: string,
-  identities: readonly CheckedIdentity[],
-  { config, now }: CheckContext,
-  report: FindingsAbout,
-): Promise<TokenMatch | undefined> {
-  const claims = attempt(() => decodeJwt(token))
+  identities: readonly IdentityCheckResult[],
+  { config, now }: DoctorContext,
+  report: FindingFactory,
+): Promise<TokenAccountMatch | undefined> {
+  const claims = tryOrUndefined(() => decodeJwt(token))
   if (claims === undefined) return undefined
   if (token.length >= MAX_HEADER_BYTES.withJwts) {
     const text = `the JWT has ${token.length} bytes, but request headers are limited to ${MAX_HEADER_BYTES.withJwts}`
     return { finding: report.problem(text, 'Have the issuer include fewer groups or roles.') }
   }
   const parts = { now: () => now().getTime(), isStrict: config.strictAccess }
-  const decision = await new Identities(identities.map(withLoadedKeys), parts).verify(token)
+  const decision = await new JwtVerifier(identities.map(withLoadedKeys), parts).verify(token)
   const isRejected = decision?.result === 'undecided'
-  const match = identities.find(({ config }) => config === decision?.identity && isAddressedTo(config, claims))
+  const match = identities.find(
+    ({ config }) => config === decision?.identity && matchesIssuerAndAudience(config, claims),
+  )
   if (decision === undefined || match === undefined) {
     const reasons = identities.map(
       ({ config }) =>
@@ -56,7 +58,7 @@ export async function matchJwt(
   if (decision.result === 'yes') return { account, finding: report.ok(`${text}, and the JWT is valid`) }
   const error: MirrorError = decision.error
   const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
-  const remedy = reason.includes(CLAIM_LEFT_OUT)
+  const remedy = reason.includes(OMITTED_CLAIM_MESSAGE)
     ? 'Have the issuer include the claim, or require another one, such as an app role.'
     : "Get a new JWT; check the clock and the issuer's keys."
   const finding = report.problem(`${text}, but ${reason}`, remedy)
@@ -64,19 +66,19 @@ export async function matchJwt(
 }
 
 /** Reuses the loaded keys, so that the issuer is not contacted again. */
-function withLoadedKeys({ config, keys: known, finding }: CheckedIdentity): Identity {
+function withLoadedKeys({ config, keys: known, finding }: IdentityCheckResult): IdentityWithKeys {
   const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
   const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
-  return { config, keys: new IssuerKeys({ ...parts, known, load }) }
+  return { config, keys: new IssuerKeyCache({ ...parts, known, load }) }
 }
 
 function findMismatches({ issuer, audience, claims: patterns }: IdentityConfig, claims: JWTPayload): string[] {
   const describe = (name: string, expected: string) =>
-    `${name} "${expected}" (it has ${formatClaim(findClaim(claims, name))})`
+    `${name} "${expected}" (it has ${formatClaim(findJwtClaim(claims, name))})`
   if (claims.iss !== issuer) return [describe('iss', issuer)]
   return [
     ...([claims.aud].flat().includes(audience) ? [] : [describe('aud', audience)]),
-    ...findUnmatched(patterns, claims).map(([name, pattern]) => describe(name, pattern)),
+    ...findUnmatchedClaims(patterns, claims).map(([name, pattern]) => describe(name, pattern)),
   ]
 }
 

@@ -1,20 +1,25 @@
-import { formatTime } from '../../config/units.ts'
-import { policiesOf } from '../../server/access/policies.ts'
-import { formatObjection, judgeAddress, type Policy, type Selection } from '../../server/policy/policy.ts'
-import { showsOrigin } from '../../server/policy/visible-origin.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { formatExactDuration } from '../../config/units.ts'
+import { getApplicablePolicies } from '../../server/access/policies.ts'
+import {
+  findAddressViolations,
+  formatPolicyViolation,
+  type IncludeExcludePatterns,
+  type Policy,
+} from '../../server/policy/policy.ts'
+import { isOriginVisibleUnderPolicies } from '../../server/policy/visible-origin.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
-import type { CheckContext } from '../check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from '../finding.ts'
+import type { DoctorContext } from '../check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
 
 /** Reports what each policy allows its callers to see. */
-export function checkPolicies(context: CheckContext): Finding[] {
+export function summarizePolicyAccess(context: DoctorContext): DoctorFinding[] {
   const { config } = context
   return [undefined, ...Object.keys(config.policies)].flatMap((name) => {
-    const policy = policiesOf(config, name).at(-1)
+    const policy = getApplicablePolicies(config, name).at(-1)
     if (policy === undefined) return []
-    const report = findingsAbout(policy.name)
+    const report = createFindingFactory(policy.name)
     const who = policy.enforce ? 'its callers' : 'it is not enforced, so its callers'
     return [report.ok(`${who} see ${summarize(name, context)}`)]
   })
@@ -23,20 +28,20 @@ export function checkPolicies(context: CheckContext): Finding[] {
 /**
  * Reports what `who` would see under a named policy, or under the global policy alone, and checks each `--provider`.
  */
-export function describeView(
+export function describeCallerAccess(
   who: string,
   name: string | undefined,
-  context: CheckContext,
-  report: FindingsAbout,
-): Finding[] {
+  context: DoctorContext,
+  report: FindingFactory,
+): DoctorFinding[] {
   const { config, providers } = context
   const providerFindings = providers.map((text) => {
     const address = parseProviderAddressText(text)
-    const isServed = findOriginKey(Object.keys(config.origins), address.hostname) !== undefined
+    const isServed = matchConfiguredOrigin(Object.keys(config.origins), address.hostname) !== undefined
     const violations = enforcedPolicies(name, context).flatMap((each) =>
-      judgeAddress(each, { kind: 'provider', address }),
+      findAddressViolations(each, { kind: 'provider', address }),
     )
-    const reason = isServed ? violations.map(formatObjection).join('; ') : 'its host is not among the origins'
+    const reason = isServed ? violations.map(formatPolicyViolation).join('; ') : 'its host is not among the origins'
     if (reason === '') return report.ok(`${who} may use ${text}`)
     return report.problem(
       `${who} would not see ${text}: ${reason}`,
@@ -46,15 +51,17 @@ export function describeView(
   return [report.ok(`${who} would see ${summarize(name, context)}`), ...providerFindings]
 }
 
-function enforcedPolicies(name: string | undefined, { config }: CheckContext): Policy[] {
-  return policiesOf(config, name).filter(({ enforce }) => enforce)
+function enforcedPolicies(name: string | undefined, { config }: DoctorContext): Policy[] {
+  return getApplicablePolicies(config, name).filter(({ enforce }) => enforce)
 }
 
-function summarize(name: string | undefined, context: CheckContext): string {
+function summarize(name: string | undefined, context: DoctorContext): string {
   const { origins, git, programs } = context.config
   const policies = enforcedPolicies(name, context)
   if (policies.length === 0) return 'everything that the mirror serves'
-  const hidden = Object.keys(origins).filter((host) => !host.startsWith('*.') && !showsOrigin(policies, host))
+  const hidden = Object.keys(origins).filter(
+    (host) => !host.startsWith('*.') && !isOriginVisibleUnderPolicies(policies, host),
+  )
   return [
     describeKind(policies, 'providers'),
     describeKind(policies, 'modules'),
@@ -67,7 +74,7 @@ function summarize(name: string | undefined, context: CheckContext): string {
 
 function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules' | 'git' | 'programs'): string {
   const noun = kind === 'git' ? 'git repositories' : kind
-  const selections = policies.map((policy): Selection<string> | undefined => policy[kind]).reverse()
+  const selections = policies.map((policy): IncludeExcludePatterns<string> | undefined => policy[kind]).reverse()
   if (selections.includes(undefined)) return `no ${noun}`
   const included = selections.flatMap((each) => each?.include?.join(', ') ?? []).join(' that are also in ')
   const excluded = selections.flatMap((each) => each?.exclude ?? []).join(', ')
@@ -78,10 +85,10 @@ function describeVersionRules({ versions, minimumAge, minimumAgeFor, preReleases
   return [
     ...versions.map(({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`),
     ...signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
-    ...(minimumAge > 0 ? [`no version younger than ${formatTime(minimumAge)}`] : []),
+    ...(minimumAge > 0 ? [`no version younger than ${formatExactDuration(minimumAge)}`] : []),
     ...minimumAgeFor.map(
       ({ pattern, version, age }) =>
-        `${pattern}${version ? ` ${version}` : ''} ${age > 0 ? `after ${formatTime(age)}` : 'at any age'}`,
+        `${pattern}${version ? ` ${version}` : ''} ${age > 0 ? `after ${formatExactDuration(age)}` : 'at any age'}`,
     ),
     ...(preReleases ? [] : ['no pre-releases']),
   ]

@@ -1,14 +1,19 @@
-import { DENIALS } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
+import { ACCESS_DENIED_CODES } from '../../base/errors.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { isBearerToken } from '../../terraform/protocol/client-configuration.ts'
-import type { CheckContext } from '../check-context.ts'
-import { errorOf } from '../client-view.ts'
-import { type Finding, findingsAbout } from '../finding.ts'
-import { createLogin, type Login, type MirrorResponse, requestMirror } from '../mirror-request.ts'
+import type { DoctorContext } from '../check-context.ts'
+import { parseErrorResponse } from '../client-view.ts'
+import { createFindingFactory, type DoctorFinding } from '../finding.ts'
+import {
+  createProbeCredentials,
+  type ProbeCredentials,
+  type ProbeResponse,
+  sendProbeRequest,
+} from '../mirror-request.ts'
 import type { ClientToken } from './client-token.ts'
 
 /** Whether a running mirror has `auth`, and whether it also serves callers without credentials. */
-export type AuthMode = 'none' | 'optional' | 'required'
+export type MirrorAuthMode = 'none' | 'optional' | 'required'
 
 /**
  * A path that needs credentials in each mode. A proxy might not forward the sign-in page, but it is the only path that
@@ -16,24 +21,24 @@ export type AuthMode = 'none' | 'optional' | 'required'
  */
 const GUARDED_PATHS = { required: 'providers/', optional: 'sign-in' }
 
-export interface Attempt {
+export interface TokenSignInAttempt {
   readonly mirror: URL
-  readonly mode: Exclude<AuthMode, 'none'>
+  readonly mode: Exclude<MirrorAuthMode, 'none'>
   readonly token: ClientToken
 }
 
 /** `login` is set if the running mirror accepted the token. */
-export interface SignIn {
-  readonly finding: Finding
-  readonly login?: Login
+export interface TokenSignInResult {
+  readonly finding: DoctorFinding
+  readonly login?: ProbeCredentials
 }
 
 /** Sends requests without credentials. Undefined if nothing responds over https, which other checks report. */
-export async function findAuthMode(mirror: URL, signal: AbortSignal): Promise<AuthMode | undefined> {
+export async function detectAuthMode(mirror: URL, signal: AbortSignal): Promise<MirrorAuthMode | undefined> {
   if (mirror.protocol !== 'https:') return undefined
   try {
     for (const mode of ['required', 'optional'] as const) {
-      if (isDenied(await requestMirror(new URL(GUARDED_PATHS[mode], mirror), {}, signal))) return mode
+      if (isDenied(await sendProbeRequest(new URL(GUARDED_PATHS[mode], mirror), {}, signal))) return mode
     }
     return 'none'
   } catch {
@@ -42,27 +47,27 @@ export async function findAuthMode(mirror: URL, signal: AbortSignal): Promise<Au
 }
 
 /** Tests a token against a mirror that has `auth`. */
-export async function signIn(
-  { mirror, mode, token }: Attempt,
-  context: CheckContext,
+export async function trySignInWithToken(
+  { mirror, mode, token }: TokenSignInAttempt,
+  context: DoctorContext,
   signal: AbortSignal,
-): Promise<SignIn> {
-  const report = findingsAbout(`token of ${token.source}`)
+): Promise<TokenSignInResult> {
+  const report = createFindingFactory(`token of ${token.source}`)
   if (!isBearerToken(token.value)) {
     const remedy = 'Write the token itself; clients do not expand variables in their configuration.'
     return { finding: report.problem('it contains characters that are not valid in a token', remedy) }
   }
-  const login = await createLogin(`Bearer ${token.value}`, context)
-  const response = await requestMirror(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch(
+  const login = await createProbeCredentials(`Bearer ${token.value}`, context)
+  const response = await sendProbeRequest(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch(
     (error: Error) => error,
   )
   if (response instanceof Error) {
-    const reason = errnoOf(response) ?? response.message
+    const reason = getErrnoCode(response) ?? response.message
     return {
       finding: report.skipped(`it was not tested: there is no trusted connection to ${mirror.href} (${reason})`),
     }
   }
-  const { code, text } = errorOf(response)
+  const { code, text } = parseErrorResponse(response)
   if (response.status === 200 || code === 'ROUTE_NOT_FOUND')
     return { finding: report.ok(`${mirror.href} accepts it`), login }
   if (code !== 'CREDENTIALS_MISSING') {
@@ -86,7 +91,7 @@ export async function signIn(
 }
 
 /** True if the mirror itself, not a proxy, denied the request because of its credentials. */
-function isDenied(response: MirrorResponse): boolean {
-  const { code } = errorOf(response)
-  return DENIALS.some((denial) => denial === code)
+function isDenied(response: ProbeResponse): boolean {
+  const { code } = parseErrorResponse(response)
+  return ACCESS_DENIED_CODES.some((denial) => denial === code)
 }

@@ -1,19 +1,19 @@
 import { hash } from 'node:crypto'
 import type { AuthConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
-import type { CheckContext } from '../check-context.ts'
-import { type Finding, type FindingsAbout, findingsAbout } from '../finding.ts'
+import type { DoctorContext } from '../check-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
-import type { CheckedIdentity } from './issuers.ts'
-import { matchJwt, type TokenMatch } from './jwt.ts'
-import { describeView } from './policies.ts'
+import type { IdentityCheckResult } from './issuers.ts'
+import { matchJwtToIdentity, type TokenAccountMatch } from './jwt.ts'
+import { describeCallerAccess } from './policies.ts'
 
 const WARNING_DAYS = 14
 const CREATE_TOKEN_REMEDY = 'Create a new one: terramirror token NAME.'
 
 /** Reports client and admin tokens that have expired or will expire soon. */
-export function checkExpiry({ config: { auth, admin }, now }: CheckContext): Finding[] {
-  const report = findingsAbout('tokens')
+export function checkTokenExpiry({ config: { auth, admin }, now }: DoctorContext): DoctorFinding[] {
+  const report = createFindingFactory('tokens')
   const sections = { auth: auth?.tokens, admin: admin === 'off' ? undefined : admin.tokens }
   const tokens = Object.entries(sections).flatMap(([section, entries = {}]) =>
     Object.entries<{ expires?: number; revoked?: boolean }>(entries)
@@ -31,42 +31,42 @@ export function checkExpiry({ config: { auth, admin }, now }: CheckContext): Fin
 }
 
 /** Who the holder of a token is according to the configuration, and what that caller would see. */
-export async function judgeToken(
+export async function checkTokenAgainstConfig(
   token: ClientToken,
-  identities: readonly CheckedIdentity[],
-  context: CheckContext,
-): Promise<Finding[]> {
+  identities: readonly IdentityCheckResult[],
+  context: DoctorContext,
+): Promise<DoctorFinding[]> {
   const { auth } = context.config
   if (auth === undefined) return []
-  const report = findingsAbout(`token of ${token.source}`)
+  const report = createFindingFactory(`token of ${token.source}`)
   const listed = matchStaticToken(token, auth, context.now(), report)
-  const jwt = listed || token.isInPath ? undefined : await matchJwt(token.value, identities, context, report)
-  const unknown: TokenMatch = {
+  const jwt = listed || token.isInPath ? undefined : await matchJwtToIdentity(token.value, identities, context, report)
+  const unknown: TokenAccountMatch = {
     finding: report.problem('it is not in auth.tokens', CREATE_TOKEN_REMEDY),
     isRejected: context.config.strictAccess && token.value.startsWith(TOKEN_PREFIX),
   }
   const { finding, account, isRejected } = listed ?? jwt ?? unknown
   if (account !== undefined)
-    return [finding, ...describeView(jwt ? 'this job' : 'its holder', account.policy, context, report)]
+    return [finding, ...describeCallerAccess(jwt ? 'this job' : 'its holder', account.policy, context, report)]
   if (listed || isRejected || auth.anonymous === 'refuse') return [finding]
   return [
     token.isUnderOrigin ? report.skipped(`${finding.text}; it may be the origin's own token`) : finding,
-    ...describeView('as an anonymous caller, its holder', auth.anonymous, context, report),
+    ...describeCallerAccess('as an anonymous caller, its holder', auth.anonymous, context, report),
   ]
 }
 
 /** True if a mirror with this configuration would not accept the token in a header. */
-export async function isRefused(
+export async function isTokenRejectedByConfig(
   { value, source }: ClientToken,
-  identities: () => Promise<readonly CheckedIdentity[]>,
-  context: CheckContext,
+  identities: () => Promise<readonly IdentityCheckResult[]>,
+  context: DoctorContext,
 ): Promise<boolean> {
   const { auth } = context.config
   if (auth === undefined) return false
-  const report = findingsAbout(source)
+  const report = createFindingFactory(source)
   const match =
     matchStaticToken({ value, source }, auth, context.now(), report) ??
-    (await matchJwt(value, await identities(), context, report))
+    (await matchJwtToIdentity(value, await identities(), context, report))
   return match === undefined || match.finding.verdict === 'problem'
 }
 
@@ -74,8 +74,8 @@ function matchStaticToken(
   token: ClientToken,
   auth: AuthConfig,
   now: Date,
-  report: FindingsAbout,
-): TokenMatch | undefined {
+  report: FindingFactory,
+): TokenAccountMatch | undefined {
   const digest = hash('sha256', token.value)
   const [name, account] = Object.entries(auth.tokens).find(([, { sha256 }]) => sha256 === digest) ?? []
   if (account === undefined) return undefined

@@ -1,5 +1,5 @@
 import { unescape as decodePercent } from 'node:querystring'
-import type { Finding } from '../finding.ts'
+import type { DoctorFinding } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
 
 const PATH_TOKEN = /\/t\/([^/]+)\/$/
@@ -13,17 +13,17 @@ export function readUrlToken({ pathname, username, password }: URL, source: stri
 }
 
 /** The `Authorization` header that clients derive from a URL's user-info. */
-export function basicAuthorization({ username, password }: URL): string {
+export function toBasicAuthHeader({ username, password }: URL): string {
   return `Basic ${Buffer.from(decodePercent(`${username}:${password}`)).toString('base64')}`
 }
 
 /** A base URL without user-info and without a token in its path. */
-export function withoutCredentials({ origin, pathname }: URL): URL {
+export function stripUrlCredentials({ origin, pathname }: URL): URL {
   return new URL(origin + pathname.replace(PATH_TOKEN, '/'))
 }
 
 /** Hides path tokens and link signatures. */
-export function redactUrls(finding: Finding): Finding {
+export function redactUrlsInFinding(finding: DoctorFinding): DoctorFinding {
   const redact = (text: string) => text.replaceAll(/\/t\/[^/\s]{16,}/g, '/t/TOKEN').replaceAll(/\/~[^/\s]{16,}/g, '/~…')
   const { text, remedy } = finding
   return { ...finding, text: redact(text), ...(remedy === undefined ? {} : { remedy: redact(remedy) }) }

@@ -1,7 +1,7 @@
 import { Agent, type ClientRequestArgs } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import type { BackendTls } from '../routing-table.ts'
+import type { BackendTlsSettings } from '../routing-table.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
 /** Shorter than the five seconds after which many servers close an idle connection. */
@@ -11,21 +11,21 @@ const KEEP_ALIVE_MS = 4_000
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
 /** Gets bytes that are valid only during the call. Returns false to leave them to the HTTP parser. */
-export type Interceptor = (bytes: Buffer) => boolean
+export type SocketReadInterceptor = (bytes: Buffer) => boolean
 
-const interceptors = new WeakMap<Socket, Interceptor>()
+const interceptors = new WeakMap<Socket, SocketReadInterceptor>()
 
 /** Offers all further bytes of a `BackendHttpAgent` connection to the interceptor first. */
-export function intercept(socket: Socket, interceptor: Interceptor): void {
+export function interceptSocketReads(socket: Socket, interceptor: SocketReadInterceptor): void {
   interceptors.set(socket, interceptor)
 }
 
 export interface BackendRequestOptions extends ClientRequestArgs {
-  readonly backendTls?: BackendTls | undefined
+  readonly backendTls?: BackendTlsSettings | undefined
 }
 
 /** The pool of connections to backends, with or without TLS. */
-export class BackendAgent extends Agent {
+export class BackendHttpAgent extends Agent {
   constructor() {
     super({ keepAlive: true, timeout: KEEP_ALIVE_MS })
   }

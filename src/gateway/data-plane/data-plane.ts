@@ -1,20 +1,20 @@
 import type { Log } from '../../base/log.ts'
 import type { RoutingTable } from '../routing-table.ts'
-import { BackendAgent } from './backend-agent.ts'
-import { PortServer } from './port-server.ts'
-import type { HandlerParts } from './request-handler.ts'
+import { BackendHttpAgent } from './backend-agent.ts'
+import { GatewayPortServer } from './port-server.ts'
+import type { GatewayHandlerParts } from './request-handler.ts'
 
 /** Serves a routing table. A new table never interrupts a running request. The caller must call `close`. */
-export class DataPlane {
+export class GatewayDataPlane {
   readonly #host: string | undefined
-  readonly #parts: HandlerParts
-  readonly #servers = new Map<number, PortServer>()
-  readonly #draining = new Map<PortServer, Promise<unknown>>()
+  readonly #parts: GatewayHandlerParts
+  readonly #servers = new Map<number, GatewayPortServer>()
+  readonly #draining = new Map<GatewayPortServer, Promise<unknown>>()
 
   /** @param host the address to listen on; undefined for all */
   constructor(host: string | undefined, log: Log) {
     this.#host = host
-    this.#parts = { agent: new BackendAgent(), log }
+    this.#parts = { agent: new BackendHttpAgent(), log }
   }
 
   /** Opens, updates and closes ports. A port that cannot be opened is tried again with the next table. */
@@ -30,7 +30,7 @@ export class DataPlane {
     }
     for (const [podPort, port] of table) {
       if (this.#servers.has(podPort)) continue
-      const server = new PortServer(port, this.#parts)
+      const server = new GatewayPortServer(port, this.#parts)
       if (!(await server.listen(podPort, this.#host))) continue
       this.#servers.set(podPort, server)
       this.#parts.log.info({ gateway: port.gateway, port: port.port, podPort }, 'listening')
@@ -48,7 +48,7 @@ export class DataPlane {
     this.#parts.agent.destroy()
   }
 
-  #drain(podPort: number, server: PortServer): void {
+  #drain(podPort: number, server: GatewayPortServer): void {
     this.#servers.delete(podPort)
     const drained = server.drain().then(() => this.#draining.delete(server))
     this.#draining.set(server, drained)

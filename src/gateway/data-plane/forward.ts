@@ -1,8 +1,8 @@
 import { randomInt } from 'node:crypto'
 import { type IncomingMessage, type ServerResponse, request as sendRequest } from 'node:http'
-import type { Backend, Endpoint, Timeouts } from '../routing-table.ts'
-import type { BackendAgent, BackendRequestOptions } from './backend-agent.ts'
-import { endToEndHeaders, type HeaderValues } from './headers.ts'
+import type { BackendEndpoint, RouteBackend, RouteTimeouts } from '../routing-table.ts'
+import type { BackendHttpAgent, BackendRequestOptions } from './backend-agent.ts'
+import { type HeaderValues, stripHopByHopHeaders } from './headers.ts'
 import { LARGE_BODY_BYTES, LargeBodyRelay } from './large-body.ts'
 
 const MAX_ATTEMPTS = 3
@@ -12,13 +12,13 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 export class RouteTimeoutError extends Error {}
 
 /** A request on its way to a backend with at least one endpoint. */
-export interface Exchange {
+export interface ProxiedRequest {
   readonly request: IncomingMessage
   readonly response: ServerResponse
   readonly headers: HeaderValues
-  readonly backend: Backend
-  readonly agent: BackendAgent
-  readonly timeouts: Timeouts | undefined
+  readonly backend: RouteBackend
+  readonly agent: BackendHttpAgent
+  readonly timeouts: RouteTimeouts | undefined
 }
 
 /**
@@ -27,7 +27,7 @@ export interface Exchange {
  * @throws RouteTimeoutError, without a retry
  * @throws Error if no endpoint responds, or if the response is interrupted
  */
-export async function forward(proxied: Exchange): Promise<void> {
+export async function forwardToBackend(proxied: ProxiedRequest): Promise<void> {
   const { request, response, backend } = proxied
   const isRetryable = (request.method === 'GET' || request.method === 'HEAD') && !hasBody(request)
   const { requestMs = Infinity, backendRequestMs = Infinity } = proxied.timeouts ?? {}
@@ -35,7 +35,7 @@ export async function forward(proxied: Exchange): Promise<void> {
   const first = randomInt(backend.endpoints.length)
   for (let attempt = 1; !request.socket.destroyed; attempt++) {
     try {
-      const endpoint = backend.endpoints[(first + attempt) % backend.endpoints.length] as Endpoint
+      const endpoint = backend.endpoints[(first + attempt) % backend.endpoints.length] as BackendEndpoint
       return await send(proxied, endpoint, Math.min(backendRequestMs, deadline - performance.now()))
     } catch (error) {
       if (error instanceof RouteTimeoutError) throw error
@@ -44,7 +44,7 @@ export async function forward(proxied: Exchange): Promise<void> {
   }
 }
 
-async function send(proxied: Exchange, endpoint: Endpoint, timeoutMs: number): Promise<void> {
+async function send(proxied: ProxiedRequest, endpoint: BackendEndpoint, timeoutMs: number): Promise<void> {
   const { request, response, headers, backend, agent } = proxied
   const { method, url: path, socket: client } = request
   const options: BackendRequestOptions = { ...endpoint, agent, method, path, headers, backendTls: backend.tls }
@@ -80,7 +80,11 @@ async function send(proxied: Exchange, endpoint: Endpoint, timeoutMs: number): P
 function relay(backendResponse: IncomingMessage, response: ServerResponse): Promise<void> {
   const { statusCode = 0, statusMessage } = backendResponse
   // Terraform shows the reason phrase, so the mirror puts its explanation there.
-  response.writeHead(statusCode, statusMessage?.replace(/[^\t -~\x80-\xff]/g, ''), endToEndHeaders(backendResponse))
+  response.writeHead(
+    statusCode,
+    statusMessage?.replace(/[^\t -~\x80-\xff]/g, ''),
+    stripHopByHopHeaders(backendResponse),
+  )
   const length = Number(backendResponse.headers['content-length'])
   const hasContent = response.req.method !== 'HEAD' && statusCode !== 204 && statusCode !== 304
   if (hasContent && backendResponse.readableLength === 0) response.flushHeaders()

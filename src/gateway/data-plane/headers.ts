@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import type { HeaderModifier } from '../kubernetes/gateway-api.ts'
+import type { HeaderModifierFilter } from '../kubernetes/gateway-api.ts'
 import type { GatewayPort } from '../routing-table.ts'
 
 /** These describe one connection (RFC 9110, 7.6.1). */
@@ -12,7 +12,7 @@ const FORWARDING = /^(?:forwarded|x[-_]forwarded[-_].*|x[-_]real[-_]ip)$/
 export type HeaderValues = Record<string, string | string[]>
 
 /** The headers of a message that a proxy passes on. */
-export function endToEndHeaders({ headers, headersDistinct }: IncomingMessage): HeaderValues {
+export function stripHopByHopHeaders({ headers, headersDistinct }: IncomingMessage): HeaderValues {
   const named = headers.connection
     ?.toLowerCase()
     .split(',')
@@ -25,12 +25,12 @@ export function endToEndHeaders({ headers, headersDistinct }: IncomingMessage): 
 }
 
 /** The headers for the backend. `X-Forwarded-For` has only the address of the connection, so a backend can trust it. */
-export function backendHeaders(
+export function buildBackendHeaders(
   request: IncomingMessage,
   port: GatewayPort,
-  modifier: HeaderModifier = {},
+  modifier: HeaderModifierFilter = {},
 ): HeaderValues {
-  const headers = endToEndHeaders(request)
+  const headers = stripHopByHopHeaders(request)
   for (const name of Object.keys(headers)) if (FORWARDING.test(name)) delete headers[name]
   headers.host = request.headers.host ?? ''
   headers['x-forwarded-for'] = request.socket.remoteAddress?.replace(/^::ffff:/, '') ?? 'unknown'

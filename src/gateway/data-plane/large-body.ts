@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { intercept } from './backend-agent.ts'
+import { interceptSocketReads } from './backend-agent.ts'
 
 /** From this size on, bypassing the parser saves more than a new connection costs. */
 export const LARGE_BODY_BYTES = 2 * 1024 * 1024
@@ -29,7 +29,7 @@ export class LargeBodyRelay {
     this.#response = response
     this.#remaining = length
     backendResponse.on('data', (bytes: Buffer) => this.#append(bytes))
-    intercept(this.#backend, (bytes) => {
+    interceptSocketReads(this.#backend, (bytes) => {
       // Bytes that are still on their way through the parser must not be overtaken.
       if (this.#backend.readableLength > 0 || backendResponse.readableLength > 0) return false
       this.#append(bytes)

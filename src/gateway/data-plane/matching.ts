@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
-import { patternsFor } from '../hostnames.ts'
-import type { Backend, GatewayPort, Match, Rule, VirtualHost } from '../routing-table.ts'
+import { listMatchingHostPatterns } from '../hostnames.ts'
+import type { GatewayPort, RouteBackend, RouteMatcher, RoutingRule, VirtualHost } from '../routing-table.ts'
 
 const HOST = /^([\w.-]{1,254}|\[[\da-f:.]{2,45}\])(?::\d{0,5})?$/i
 /** A backend may resolve `/public/../private` to a path that no route publishes, also if it is percent-encoded. */
@@ -8,7 +8,7 @@ const DOT_SEGMENT = /(?:[/\\]|%2f|%5c)(?:\.|%2e){1,2}(?:$|[/\\;#]|%2f|%5c)/i
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2
 
 /** The parts of a request that routing uses. */
-export interface Target {
+export interface RoutableUrl {
   /** In lower case, without a port. */
   readonly host: string
   /** As it was sent. */
@@ -18,7 +18,7 @@ export interface Target {
 }
 
 /** Undefined for a request that the gateway and a backend could understand differently. */
-export function parseTarget({ url = '', headersDistinct }: IncomingMessage): Target | undefined {
+export function parseRoutableUrl({ url = '', headersDistinct }: IncomingMessage): RoutableUrl | undefined {
   const host = HOST.exec(headersDistinct.host?.join() ?? '')?.[1]
   const [path = ''] = url.split('?', 1)
   if (host === undefined || !path.startsWith('/') || DOT_SEGMENT.test(path)) return undefined
@@ -26,31 +26,35 @@ export function parseTarget({ url = '', headersDistinct }: IncomingMessage): Tar
 }
 
 /** The most specific listener for a host or a TLS server name. */
-export function findListener({ listeners }: GatewayPort, host: string): VirtualHost | undefined {
-  return patternsFor(canonicalHost(host))
+export function findListenerForHost({ listeners }: GatewayPort, host: string): VirtualHost | undefined {
+  return listMatchingHostPatterns(canonicalHost(host))
     .map((pattern) => listeners.get(pattern))
     .find(Boolean)
 }
 
 /** The match with the highest precedence among the routes of one listener. */
-export function findMatch(listener: VirtualHost, request: IncomingMessage, target: Target): Match | undefined {
+export function findRouteMatch(
+  listener: VirtualHost,
+  request: IncomingMessage,
+  target: RoutableUrl,
+): RouteMatcher | undefined {
   const query = new URLSearchParams(target.query)
-  const applies = (match: Match): boolean =>
+  const applies = (match: RouteMatcher): boolean =>
     matchesPath(match, target.path) &&
     (match.method === undefined || match.method === request.method) &&
     match.headers.every(({ name, value }) => request.headersDistinct[name]?.join() === value) &&
     match.queryParams.every(({ name, value }) => query.get(name) === value)
-  for (const pattern of patternsFor(target.host)) {
+  for (const pattern of listMatchingHostPatterns(target.host)) {
     const match = listener.matches.get(pattern)?.find(applies)
     if (match !== undefined) return match
   }
   return undefined
 }
 
-const positions = new WeakMap<Rule, number>()
+const positions = new WeakMap<RoutingRule, number>()
 
 /** Steps of the golden ratio spread even a few requests evenly, which random draws do not. */
-export function pickBackend(rule: Rule): Backend | undefined {
+export function pickWeightedBackend(rule: RoutingRule): RouteBackend | undefined {
   const position = ((positions.get(rule) ?? Math.random()) + GOLDEN_RATIO) % 1
   positions.set(rule, position)
   let rest = position * rule.backends.reduce((sum, { weight }) => sum + weight, 0)
@@ -61,7 +65,7 @@ export function pickBackend(rule: Rule): Backend | undefined {
   return undefined
 }
 
-function matchesPath(match: Match, path: string): boolean {
+function matchesPath(match: RouteMatcher, path: string): boolean {
   return path === match.path || (!match.isExact && path[match.path.length] === '/' && path.startsWith(match.path))
 }
 

@@ -4,11 +4,11 @@ import { createServer, type RequestListener, type Server } from 'node:http'
 import { Server as HttpsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import type { SecureContextOptions, TlsOptions } from 'node:tls'
-import { ANY_HOST } from '../hostnames.ts'
+import { ANY_HOST_PATTERN } from '../hostnames.ts'
 import type { ListenerCertificate } from '../listener-certificate.ts'
 import type { GatewayPort } from '../routing-table.ts'
-import { findListener } from './matching.ts'
-import { type HandlerParts, handleRequest } from './request-handler.ts'
+import { findListenerForHost } from './matching.ts'
+import { type GatewayHandlerParts, handleGatewayRequest } from './request-handler.ts'
 
 /** Limits every wait for a client or a backend. The mirror is silent while it downloads and verifies an archive. */
 const IDLE_TIMEOUT_MS = 600_000
@@ -19,20 +19,20 @@ const HANDSHAKE_TIMEOUT_MS = 10_000
 const TLS: SecureContextOptions = { minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_TICKET }
 
 /** Serves one port of one Gateway. Its routes and certificates can change, but not its scheme. */
-export class PortServer {
+export class GatewayPortServer {
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
   #port: GatewayPort
   #defaultCertificate: ListenerCertificate | undefined
 
-  constructor(port: GatewayPort, parts: HandlerParts) {
+  constructor(port: GatewayPort, parts: GatewayHandlerParts) {
     this.#port = port
     const onRequest: RequestListener = (request, response) => {
       response.once('close', () => this.#server.listening || request.socket.destroySoon())
-      void handleRequest(request, response, this.#port, parts)
+      void handleGatewayRequest(request, response, this.#port, parts)
     }
     const SNICallback: TlsOptions['SNICallback'] = (name, done) => {
-      const context = findListener(this.#port, name)?.certificate?.context
+      const context = findListenerForHost(this.#port, name)?.certificate?.context
       done(context ? null : new Error('no listener has a certificate for this name'), context)
     }
     const tls = { ...TLS, SNICallback, handshakeTimeout: HANDSHAKE_TIMEOUT_MS }
@@ -95,5 +95,5 @@ export class PortServer {
  */
 function findDefaultCertificate({ listeners }: GatewayPort): ListenerCertificate | undefined {
   const keyTypes = new Set([...listeners.values()].flatMap(({ certificate }) => certificate?.keyType ?? []))
-  return keyTypes.size === 1 ? listeners.get(ANY_HOST)?.certificate : undefined
+  return keyTypes.size === 1 ? listeners.get(ANY_HOST_PATTERN)?.certificate : undefined
 }

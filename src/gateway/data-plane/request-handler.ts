@@ -1,13 +1,13 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { TLSSocket } from 'node:tls'
 import type { Log } from '../../base/log.ts'
-import type { Redirect } from '../kubernetes/gateway-api.ts'
-import type { GatewayPort, Match } from '../routing-table.ts'
-import type { BackendAgent } from './backend-agent.ts'
-import { forward, RouteTimeoutError } from './forward.ts'
-import { backendHeaders } from './headers.ts'
-import type { Target } from './matching.ts'
-import { findListener, findMatch, parseTarget, pickBackend } from './matching.ts'
+import type { RequestRedirectFilter } from '../kubernetes/gateway-api.ts'
+import type { GatewayPort, RouteMatcher } from '../routing-table.ts'
+import type { BackendHttpAgent } from './backend-agent.ts'
+import { forwardToBackend, RouteTimeoutError } from './forward.ts'
+import { buildBackendHeaders } from './headers.ts'
+import type { RoutableUrl } from './matching.ts'
+import { findListenerForHost, findRouteMatch, parseRoutableUrl, pickWeightedBackend } from './matching.ts'
 
 const GATEWAY_ERRORS = {
   badRequest: [400, 'The request needs one valid Host header, and a path without dot segments.'],
@@ -24,17 +24,17 @@ type GatewayErrorKind = keyof typeof GATEWAY_ERRORS
 
 const DEFAULT_PORTS = { http: 80, https: 443 }
 
-export interface HandlerParts {
-  readonly agent: BackendAgent
+export interface GatewayHandlerParts {
+  readonly agent: BackendHttpAgent
   readonly log: Log
 }
 
 /** Responds to one request. Never rejects, and never logs the path, which can contain a token. */
-export async function handleRequest(
+export async function handleGatewayRequest(
   request: IncomingMessage,
   response: ServerResponse,
   port: GatewayPort,
-  parts: HandlerParts,
+  parts: GatewayHandlerParts,
 ): Promise<void> {
   const errorKind = await route(request, response, port, parts).catch((error: unknown): GatewayErrorKind => {
     parts.log.error({ gateway: port.gateway, err: error }, 'cannot handle a request')
@@ -50,15 +50,15 @@ async function route(
   request: IncomingMessage,
   response: ServerResponse,
   port: GatewayPort,
-  { agent, log }: HandlerParts,
+  { agent, log }: GatewayHandlerParts,
 ): Promise<GatewayErrorKind | undefined> {
-  const target = parseTarget(request)
+  const target = parseRoutableUrl(request)
   if (target === undefined) return 'badRequest'
-  const listener = findListener(port, target.host)
+  const listener = findListenerForHost(port, target.host)
   if (listener === undefined) return 'noRoute'
   const serverName = (request.socket as TLSSocket).servername || ''
-  if (port.scheme === 'https' && listener !== findListener(port, serverName)) return 'misdirected'
-  const match = findMatch(listener, request, target)
+  if (port.scheme === 'https' && listener !== findListenerForHost(port, serverName)) return 'misdirected'
+  const match = findRouteMatch(listener, request, target)
   if (match === undefined) return 'noRoute'
 
   const { rule } = match
@@ -67,12 +67,12 @@ async function route(
     response.writeHead(rule.redirect.statusCode, { location, 'content-length': 0 }).end()
     return undefined
   }
-  const backend = pickBackend(rule)
+  const backend = pickWeightedBackend(rule)
   if (backend === undefined) return 'invalidRoute'
   if (backend.endpoints.length === 0) return 'noEndpoints'
   try {
-    const headers = backendHeaders(request, port, rule.headerModifier)
-    await forward({ request, response, backend, agent, headers, timeouts: rule.timeouts })
+    const headers = buildBackendHeaders(request, port, rule.headerModifier)
+    await forwardToBackend({ request, response, backend, agent, headers, timeouts: rule.timeouts })
     return undefined
   } catch (error) {
     const fields = { gateway: port.gateway, route: rule.route, reason: (error as Error).message }
@@ -82,7 +82,12 @@ async function route(
 }
 
 /** The `Location` for a RequestRedirect filter. Parts that the filter omits come from the request and its listener. */
-function redirectLocation(redirect: Redirect, target: Target, match: Match, listener: GatewayPort): string {
+function redirectLocation(
+  redirect: RequestRedirectFilter,
+  target: RoutableUrl,
+  match: RouteMatcher,
+  listener: GatewayPort,
+): string {
   const scheme = redirect.scheme ?? listener.scheme
   const port = redirect.port ?? (redirect.scheme ? DEFAULT_PORTS[scheme] : listener.port)
   const authority = `${redirect.hostname ?? target.host}${port === DEFAULT_PORTS[scheme] ? '' : `:${port}`}`

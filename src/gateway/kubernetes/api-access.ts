@@ -8,7 +8,7 @@ import { MirrorError } from '../../base/errors.ts'
 const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount'
 
 /** Where the API server is, and how the gateway authenticates. */
-export interface ApiAccess {
+export interface KubeConnectionConfig {
   readonly server: string
   /** The pod's namespace, or that of the kubeconfig's context. */
   readonly namespace: string
@@ -21,7 +21,10 @@ export interface ApiAccess {
  * Reads the kubeconfig if there is one, otherwise the pod's service account.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function findApiAccess(kubeconfig: string | undefined, env: NodeJS.ProcessEnv): Promise<ApiAccess> {
+export async function loadKubeConnectionConfig(
+  kubeconfig: string | undefined,
+  env: NodeJS.ProcessEnv,
+): Promise<KubeConnectionConfig> {
   try {
     return await (kubeconfig ? readKubeconfig(kubeconfig) : readServiceAccount(env))
   } catch (error) {
@@ -32,7 +35,7 @@ export async function findApiAccess(kubeconfig: string | undefined, env: NodeJS.
   }
 }
 
-async function readServiceAccount(env: NodeJS.ProcessEnv): Promise<ApiAccess> {
+async function readServiceAccount(env: NodeJS.ProcessEnv): Promise<KubeConnectionConfig> {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = '443' } = env
   if (!host) throw new Error('this is not a pod. Outside a cluster, pass --kubeconfig FILE')
   const read = (name: string) => readTrimmed(join(SERVICE_ACCOUNT, name))
@@ -53,7 +56,7 @@ const KubeconfigSchema = z.object({
   users: named({ user: fields }),
 })
 
-async function readKubeconfig(file: string): Promise<ApiAccess> {
+async function readKubeconfig(file: string): Promise<KubeConnectionConfig> {
   const { data: config } = KubeconfigSchema.safeParse(
     parse(await readFile(file, 'utf8'), { merge: true, logLevel: 'error' }),
   )

@@ -1,5 +1,5 @@
 import { Agent, type Dispatcher, request } from 'undici'
-import type { ApiAccess } from './api-access.ts'
+import type { KubeConnectionConfig } from './api-access.ts'
 
 const REQUEST_TIMEOUT_MS = 30_000
 const MAX_RETRY_AFTER_MS = 300_000
@@ -17,35 +17,35 @@ export class ApiError extends Error {
   }
 }
 
-export function hasStatus(error: unknown, ...statuses: number[]): boolean {
+export function isApiErrorWithStatus(error: unknown, ...statuses: number[]): boolean {
   return error instanceof ApiError && statuses.includes(error.status)
 }
 
 /** The minimum wait before the next request after this error. */
-export function retryAfterMsOf(error: unknown): number {
+export function getKubeRetryAfterMs(error: unknown): number {
   return error instanceof ApiError ? error.retryAfterMs : 0
 }
 
 /** A request to the API server. The body of a PATCH is a JSON merge patch. */
-export interface ApiRequest {
+export interface KubeApiRequest {
   readonly method: 'GET' | 'POST' | 'PATCH' | 'DELETE'
   readonly path: string
   readonly body?: unknown
 }
 
 /** JSON requests to the Kubernetes API. Disposing it aborts those that are still running. */
-export class ApiClient implements AsyncDisposable {
-  readonly #access: ApiAccess
+export class KubeApiClient implements AsyncDisposable {
+  readonly #access: KubeConnectionConfig
   readonly #agent: Agent
 
-  constructor(access: ApiAccess) {
+  constructor(access: KubeConnectionConfig) {
     this.#access = access
     // With one connection for each watch, a dead connection stalls nothing else.
     this.#agent = new Agent({ connect: access.tls, allowH2: false, headersTimeout: REQUEST_TIMEOUT_MS })
   }
 
   /** The parsed response. @throws ApiError, or the error of the connection */
-  async send<T>(apiRequest: ApiRequest): Promise<T> {
+  async send<T>(apiRequest: KubeApiRequest): Promise<T> {
     const body = await this.#open(apiRequest, { bodyTimeout: REQUEST_TIMEOUT_MS })
     return (await body.json()) as T
   }
@@ -69,7 +69,7 @@ export class ApiClient implements AsyncDisposable {
   }
 
   async #open(
-    { method, path, body }: ApiRequest,
+    { method, path, body }: KubeApiRequest,
     limits: { bodyTimeout: number; signal?: AbortSignal },
   ): Promise<Dispatcher.ResponseData['body']> {
     const token = await this.#access.readToken()

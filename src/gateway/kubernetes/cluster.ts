@@ -1,6 +1,6 @@
 import {
   type BackendTlsPolicy,
-  GATEWAY_GROUP,
+  GATEWAY_API_GROUP,
   type Gateway,
   type GatewayClass,
   type HttpRoute,
@@ -8,26 +8,26 @@ import {
 } from './gateway-api.ts'
 import {
   type CustomResourceDefinition,
-  type DataObject,
   type EndpointSlice,
+  getNamespacedName,
   type KubeObject,
-  keyOf,
-  type Service,
+  type KubeService,
+  type SecretOrConfigMap,
 } from './objects.ts'
-import type { Absence, WatchReader } from './watches.ts'
+import type { MissingObjectReason, WatchCacheReader } from './watches.ts'
 
 const CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 /** The Gateway API accepts any text as the name in a reference. Only these can name an object. */
 const OBJECT_NAME = /^[a-z0-9.-]+$/
 
-const EXPLANATIONS: Readonly<Record<Absence, string>> = {
+const EXPLANATIONS: Readonly<Record<MissingObjectReason, string>> = {
   missing: 'does not exist',
   forbidden: 'may not be read by the gateway. Give its service account a Role with list and watch for this name',
   unreadable: "cannot be read. The gateway's log has the reason",
 }
 
 /** The state of the cluster during one reconciliation. */
-export interface Cluster {
+export interface ClusterSnapshot {
   /** The release of each installed CRD, such as `v1.6.1`. */
   readonly bundleVersions: readonly string[]
   readonly missingCrds: readonly string[]
@@ -39,21 +39,24 @@ export interface Cluster {
   /** By name. */
   readonly namespaces: ReadonlyMap<string, KubeObject>
   /** By `NAMESPACE/NAME`. */
-  readonly services: ReadonlyMap<string, Service>
+  readonly services: ReadonlyMap<string, KubeService>
   /** By `NAMESPACE/NAME` of their Service. */
   readonly endpointSlices: ReadonlyMap<string, readonly EndpointSlice[]>
   /** The object, or a sentence that says why there is none. These kinds are only ever read by name. */
-  findData(kind: 'Secret' | 'ConfigMap', namespace: string, name: string): DataObject | string
+  findData(kind: 'Secret' | 'ConfigMap', namespace: string, name: string): SecretOrConfigMap | string
 }
 
 /** The gateway's own namespace, and those that it serves. An empty list means all. */
-export interface Scope {
+export interface NamespaceScope {
   readonly namespace: string
   readonly watchNamespaces: readonly string[]
 }
 
 /** Reads everything that a reconciliation needs. A kind whose CRD is not installed has no objects. */
-export function readCluster(reader: WatchReader, { namespace, watchNamespaces }: Scope): Cluster {
+export function readClusterSnapshot(
+  reader: WatchCacheReader,
+  { namespace, watchNamespaces }: NamespaceScope,
+): ClusterSnapshot {
   const bundleVersions: string[] = []
   const missingCrds: string[] = []
   function list<T extends KubeObject>(api: string, plural: string, namespaces = watchNamespaces): T[] {
@@ -61,14 +64,18 @@ export function readCluster(reader: WatchReader, { namespace, watchNamespaces }:
     return [...new Set(namespaces)].flatMap((each) => reader.list<T>({ path: `${api}/namespaces/${each}/${plural}` }))
   }
   function listCustom<T extends KubeObject>(plural: string, namespaces = watchNamespaces): T[] {
-    const [crd] = reader.list<CustomResourceDefinition>({ path: CRDS, name: `${plural}.${GATEWAY_GROUP}` })
+    const [crd] = reader.list<CustomResourceDefinition>({ path: CRDS, name: `${plural}.${GATEWAY_API_GROUP}` })
     const version = crd && findServedVersion(crd)
-    if (crd) bundleVersions.push(crd.metadata.annotations?.[`${GATEWAY_GROUP}/bundle-version`] ?? 'unknown')
-    if (version) return list(`/apis/${GATEWAY_GROUP}/${version}`, plural, namespaces)
+    if (crd) bundleVersions.push(crd.metadata.annotations?.[`${GATEWAY_API_GROUP}/bundle-version`] ?? 'unknown')
+    if (version) return list(`/apis/${GATEWAY_API_GROUP}/${version}`, plural, namespaces)
     missingCrds.push(plural)
     return []
   }
-  const services = list<Service>('/api/v1', 'services', watchNamespaces.length ? [namespace, ...watchNamespaces] : [])
+  const services = list<KubeService>(
+    '/api/v1',
+    'services',
+    watchNamespaces.length ? [namespace, ...watchNamespaces] : [],
+  )
   return {
     gatewayClasses: listCustom('gatewayclasses', []),
     gateways: listCustom('gateways'),
@@ -78,11 +85,11 @@ export function readCluster(reader: WatchReader, { namespace, watchNamespaces }:
     bundleVersions,
     missingCrds,
     namespaces: new Map(list('/api/v1', 'namespaces', []).map((each) => [each.metadata.name, each])),
-    services: new Map(services.map((each) => [keyOf(each), each])),
+    services: new Map(services.map((each) => [getNamespacedName(each), each])),
     endpointSlices: Map.groupBy(list<EndpointSlice>('/apis/discovery.k8s.io/v1', 'endpointslices'), getServiceKey),
     findData(kind, dataNamespace, name) {
       const path = `/api/v1/namespaces/${dataNamespace}/${kind.toLowerCase()}s`
-      const found = OBJECT_NAME.test(name) ? reader.find<DataObject>({ path, name }) : 'missing'
+      const found = OBJECT_NAME.test(name) ? reader.find<SecretOrConfigMap>({ path, name }) : 'missing'
       return typeof found === 'string' ? `${kind} ${dataNamespace}/${name} ${EXPLANATIONS[found]}` : found
     },
   }

@@ -1,10 +1,10 @@
-import type { Condition, KubeObject, LabelSelector, StringMap } from './objects.ts'
+import type { KubeObject, KubeStatusCondition, LabelSelector, StringMap } from './objects.ts'
 
 /* The fields of the Gateway API that the gateway reads. A field with a default in its CRD is not optional here. */
 
-export const GATEWAY_GROUP = 'gateway.networking.k8s.io'
+export const GATEWAY_API_GROUP = 'gateway.networking.k8s.io'
 
-export interface Reference {
+export interface KubeObjectReference {
   readonly group: string
   readonly kind: string
   readonly name: string
@@ -14,16 +14,16 @@ export interface Reference {
 }
 
 export interface GatewayClass extends KubeObject {
-  readonly spec: { readonly controllerName: string; readonly parametersRef?: Reference }
-  readonly status?: { readonly conditions?: readonly Condition[] }
+  readonly spec: { readonly controllerName: string; readonly parametersRef?: KubeObjectReference }
+  readonly status?: { readonly conditions?: readonly KubeStatusCondition[] }
 }
 
-export interface Listener {
+export interface GatewayListener {
   readonly name: string
   readonly port: number
   readonly protocol: string
   readonly hostname?: string
-  readonly tls?: { readonly certificateRefs?: readonly Reference[]; readonly options?: StringMap }
+  readonly tls?: { readonly certificateRefs?: readonly KubeObjectReference[]; readonly options?: StringMap }
   readonly allowedRoutes: {
     readonly kinds?: readonly { readonly group: string; readonly kind: string }[]
     readonly namespaces: { readonly from: string; readonly selector?: LabelSelector }
@@ -33,40 +33,40 @@ export interface Listener {
 export interface Gateway extends KubeObject {
   readonly spec: {
     readonly gatewayClassName: string
-    readonly listeners: readonly Listener[]
+    readonly listeners: readonly GatewayListener[]
     readonly addresses?: readonly unknown[]
     readonly tls?: { readonly frontend?: unknown; readonly backend?: unknown }
     readonly infrastructure?: {
-      readonly parametersRef?: Reference
+      readonly parametersRef?: KubeObjectReference
       readonly labels?: StringMap
       readonly annotations?: StringMap
     }
   }
   readonly status?: {
-    readonly conditions?: readonly Condition[]
-    readonly listeners?: readonly { readonly name: string; readonly conditions: readonly Condition[] }[]
+    readonly conditions?: readonly KubeStatusCondition[]
+    readonly listeners?: readonly { readonly name: string; readonly conditions: readonly KubeStatusCondition[] }[]
   }
 }
 
-export interface NamedValue {
+export interface NameValuePair {
   readonly name: string
   readonly value: string
 }
 
-export interface RouteMatch {
+export interface HttpRouteMatch {
   readonly path: { readonly type: string; readonly value: string }
   readonly method?: string
-  readonly headers?: readonly (NamedValue & { readonly type: string })[]
-  readonly queryParams?: readonly (NamedValue & { readonly type: string })[]
+  readonly headers?: readonly (NameValuePair & { readonly type: string })[]
+  readonly queryParams?: readonly (NameValuePair & { readonly type: string })[]
 }
 
-export interface HeaderModifier {
-  readonly set?: readonly NamedValue[]
-  readonly add?: readonly NamedValue[]
+export interface HeaderModifierFilter {
+  readonly set?: readonly NameValuePair[]
+  readonly add?: readonly NameValuePair[]
   readonly remove?: readonly string[]
 }
 
-export interface Redirect {
+export interface RequestRedirectFilter {
   readonly statusCode: number
   readonly scheme?: 'http' | 'https'
   readonly hostname?: string
@@ -74,35 +74,38 @@ export interface Redirect {
   readonly path?: { readonly replaceFullPath?: string; readonly replacePrefixMatch?: string }
 }
 
-export interface RouteFilter {
+export interface HttpRouteFilter {
   readonly type: string
-  readonly requestHeaderModifier?: HeaderModifier
-  readonly requestRedirect?: Redirect
+  readonly requestHeaderModifier?: HeaderModifierFilter
+  readonly requestRedirect?: RequestRedirectFilter
 }
 
-export interface RouteRule {
-  readonly matches: readonly RouteMatch[]
-  readonly filters?: readonly RouteFilter[]
-  readonly backendRefs?: readonly (Reference & { readonly weight: number; readonly filters?: readonly RouteFilter[] })[]
+export interface HttpRouteRule {
+  readonly matches: readonly HttpRouteMatch[]
+  readonly filters?: readonly HttpRouteFilter[]
+  readonly backendRefs?: readonly (KubeObjectReference & {
+    readonly weight: number
+    readonly filters?: readonly HttpRouteFilter[]
+  })[]
   /** Durations such as `1m30s`. */
   readonly timeouts?: { readonly request?: string; readonly backendRequest?: string }
 }
 
 /** What one controller reports about one parent of a route, or about one ancestor of a policy. */
-export interface ControllerStatus {
+export interface ControllerStatusEntry {
   readonly controllerName: string
-  readonly parentRef?: Reference
-  readonly ancestorRef?: Reference
-  readonly conditions: readonly Condition[]
+  readonly parentRef?: KubeObjectReference
+  readonly ancestorRef?: KubeObjectReference
+  readonly conditions: readonly KubeStatusCondition[]
 }
 
 export interface HttpRoute extends KubeObject {
   readonly spec: {
-    readonly parentRefs?: readonly Reference[]
+    readonly parentRefs?: readonly KubeObjectReference[]
     readonly hostnames?: readonly string[]
-    readonly rules: readonly RouteRule[]
+    readonly rules: readonly HttpRouteRule[]
   }
-  readonly status?: { readonly parents?: readonly ControllerStatus[] }
+  readonly status?: { readonly parents?: readonly ControllerStatusEntry[] }
 }
 
 export interface ReferenceGrant extends KubeObject {
@@ -114,18 +117,18 @@ export interface ReferenceGrant extends KubeObject {
 
 export interface BackendTlsPolicy extends KubeObject {
   readonly spec: {
-    readonly targetRefs: readonly Reference[]
+    readonly targetRefs: readonly KubeObjectReference[]
     readonly validation: {
       readonly hostname: string
-      readonly caCertificateRefs?: readonly Reference[]
+      readonly caCertificateRefs?: readonly KubeObjectReference[]
       readonly wellKnownCACertificates?: string
       readonly subjectAltNames?: readonly unknown[]
     }
   }
-  readonly status?: { readonly ancestors?: readonly ControllerStatus[] }
+  readonly status?: { readonly ancestors?: readonly ControllerStatusEntry[] }
 }
 
 /** True if the reference is to this kind of Kubernetes' core group. */
-export function refersTo(reference: Reference, kind: 'Service' | 'Secret' | 'ConfigMap'): boolean {
+export function refersToCoreKind(reference: KubeObjectReference, kind: 'Service' | 'Secret' | 'ConfigMap'): boolean {
   return reference.group === '' && reference.kind === kind
 }

@@ -16,7 +16,7 @@ export interface KubeObject {
   }
 }
 
-export interface Condition {
+export interface KubeStatusCondition {
   readonly type: string
   readonly status: 'True' | 'False' | 'Unknown'
   readonly reason: string
@@ -34,7 +34,7 @@ export interface LabelSelector {
   }[]
 }
 
-export interface ServicePort {
+export interface KubeServicePort {
   readonly name?: string
   readonly port: number
   readonly protocol: string
@@ -42,12 +42,12 @@ export interface ServicePort {
   readonly targetPort: number | string
 }
 
-export interface Service extends KubeObject {
+export interface KubeService extends KubeObject {
   readonly spec: {
     readonly type: string
     readonly clusterIPs?: readonly string[]
     readonly selector?: StringMap
-    readonly ports?: readonly ServicePort[]
+    readonly ports?: readonly KubeServicePort[]
   }
   readonly status?: {
     readonly loadBalancer?: { readonly ingress?: readonly { readonly ip?: string; readonly hostname?: string }[] }
@@ -63,36 +63,36 @@ export interface EndpointSlice extends KubeObject {
 }
 
 /** A Secret's values are in base64. */
-export interface DataObject extends KubeObject {
+export interface SecretOrConfigMap extends KubeObject {
   readonly type?: string
   readonly data?: StringMap
 }
 
 export interface CustomResourceDefinition extends KubeObject {
   readonly spec: { readonly versions: readonly { readonly name: string; readonly served: boolean }[] }
-  readonly status?: { readonly conditions?: readonly Condition[] | null }
+  readonly status?: { readonly conditions?: readonly KubeStatusCondition[] | null }
 }
 
 /** `NAMESPACE/NAME`, or `/NAME` for an object without a namespace. */
-export function keyOf({ metadata }: KubeObject): string {
+export function getNamespacedName({ metadata }: KubeObject): string {
   return `${metadata.namespace ?? ''}/${metadata.name}`
 }
 
 /** Sorts in the order in which the Gateway API settles conflicts: by age, then by namespace and name. */
-export function oldestFirst<T extends KubeObject>(objects: readonly T[]): T[] {
+export function sortByCreationTime<T extends KubeObject>(objects: readonly T[]): T[] {
   return objects
-    .map((object) => ({ object, rank: `${object.metadata.creationTimestamp} ${keyOf(object)}` }))
+    .map((object) => ({ object, rank: `${object.metadata.creationTimestamp} ${getNamespacedName(object)}` }))
     .sort((a, b) => (a.rank < b.rank ? -1 : 1))
     .map(({ object }) => object)
 }
 
 /** The decoded value of a Secret's key. Empty if the key is missing. */
-export function secretValue(secret: DataObject, key: string): string {
+export function decodeSecretValue(secret: SecretOrConfigMap, key: string): string {
   return Buffer.from(secret.data?.[key] ?? '', 'base64').toString()
 }
 
 /** True if the labels satisfy every part of the selector. An unknown operator matches nothing. */
-export function matchesSelector(
+export function matchesLabelSelector(
   { matchLabels = {}, matchExpressions = [] }: LabelSelector,
   labels: StringMap,
 ): boolean {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../../base/log.ts'
-import { type ApiClient, ApiError, hasStatus, retryAfterMsOf } from './api-client.ts'
-import { type KubeObject, keyOf } from './objects.ts'
+import { ApiError, getKubeRetryAfterMs, isApiErrorWithStatus, type KubeApiClient } from './api-client.ts'
+import { getNamespacedName, type KubeObject } from './objects.ts'
 
 const PAGE_SIZE = 250
 const MAX_PAGES = 4_000
@@ -12,13 +12,13 @@ const FIRST_BACKOFF_MS = 250
 const MAX_BACKOFF_MS = 5_000
 
 /** A collection of the API, or the one object in it with this name. */
-export interface Selection {
+export interface KubeWatchTarget {
   readonly path: string
   readonly name?: string
 }
 
-export interface ReflectorParts {
-  readonly client: ApiClient
+export interface KubeReflectorParts {
+  readonly client: KubeApiClient
   readonly log: Log
   readonly onChange: () => void
 }
@@ -41,18 +41,18 @@ interface Status {
 /**
  * Keeps an in-memory copy of the watched objects up to date until disposed. During an outage, it keeps the last copy.
  */
-export class Reflector implements Disposable {
+export class KubeReflector implements Disposable {
   /** By `NAMESPACE/NAME`. Undefined until the first list has arrived. */
   objects: Map<string, KubeObject> | undefined
   /** Set while the copy cannot be updated. `count` is how often the same error has occurred in a row. */
   failure: { readonly error: Error; readonly count: number } | undefined
 
-  readonly #target: Selection
-  readonly #parts: ReflectorParts
+  readonly #target: KubeWatchTarget
+  readonly #parts: KubeReflectorParts
   readonly #stop = new AbortController()
   #backoffMs = FIRST_BACKOFF_MS
 
-  constructor(target: Selection, parts: ReflectorParts) {
+  constructor(target: KubeWatchTarget, parts: KubeReflectorParts) {
     this.#target = target
     this.#parts = parts
     void this.#run()
@@ -76,8 +76,8 @@ export class Reflector implements Disposable {
         }
       } catch (error) {
         // 410 is routine: the server has dropped the history since our version.
-        if (!signal.aborted && !hasStatus(error, 410)) this.#recordFailure(error as Error)
-        const pauseMs = retryAfterMsOf(error) + this.#backoffMs * (0.5 + Math.random() / 2)
+        if (!signal.aborted && !isApiErrorWithStatus(error, 410)) this.#recordFailure(error as Error)
+        const pauseMs = getKubeRetryAfterMs(error) + this.#backoffMs * (0.5 + Math.random() / 2)
         await sleep(pauseMs, undefined, { signal }).catch(() => undefined)
         this.#backoffMs = Math.min(2 * this.#backoffMs, MAX_BACKOFF_MS)
       }
@@ -92,7 +92,7 @@ export class Reflector implements Disposable {
     for (let page = 0; page < MAX_PAGES; page++) {
       const path = this.#pathWith({ limit: String(PAGE_SIZE), continue: next })
       const { items, metadata } = await client.send<Page>({ method: 'GET', path })
-      for (const item of items) objects.set(keyOf(item), trim(item))
+      for (const item of items) objects.set(getNamespacedName(item), trim(item))
       next = metadata.continue ?? ''
       if (next !== '') continue
       if (this.failure !== undefined) log.info(this.#target, 'reading from the Kubernetes API works again')
@@ -115,8 +115,8 @@ export class Reflector implements Disposable {
       if (type === 'ERROR') throw new ApiError(object.code, object.message, object.details?.retryAfterSeconds)
       version = object.metadata.resourceVersion
       if (type === 'BOOKMARK') continue
-      if (type === 'DELETED') this.objects?.delete(keyOf(object))
-      else this.objects?.set(keyOf(object), trim(object))
+      if (type === 'DELETED') this.objects?.delete(getNamespacedName(object))
+      else this.objects?.set(getNamespacedName(object), trim(object))
       onChange()
     }
     return version

@@ -1,28 +1,28 @@
-import { hasStatus } from './api-client.ts'
+import { isApiErrorWithStatus } from './api-client.ts'
 import type { KubeObject } from './objects.ts'
-import { Reflector, type ReflectorParts, type Selection } from './reflector.ts'
+import { KubeReflector, type KubeReflectorParts, type KubeWatchTarget } from './reflector.ts'
 
 /** After this many failures, the rest of the cluster no longer waits for one object. */
 const FAILURES_UNTIL_UNREADABLE = 4
 /** A starting API server denies requests until it has read the Roles, so a few denials prove nothing. */
 const DENIALS_UNTIL_REVOKED = 8
 
-export type Absence = 'missing' | 'forbidden' | 'unreadable'
+export type MissingObjectReason = 'missing' | 'forbidden' | 'unreadable'
 
 /** Reads from the copies in memory. */
-export interface WatchReader {
+export interface WatchCacheReader {
   /** Objects that the gateway cannot work without. */
-  list<T extends KubeObject>(target: Selection): T[]
+  list<T extends KubeObject>(target: KubeWatchTarget): T[]
   /** An object that the gateway may have no right to read. */
-  find<T extends KubeObject>(target: Required<Selection>): T | Absence
+  find<T extends KubeObject>(target: Required<KubeWatchTarget>): T | MissingObjectReason
 }
 
 /** Watches exactly the objects that the last reconciliation read. The caller must dispose of it. */
-export class Watches implements Disposable {
-  readonly #parts: ReflectorParts
-  readonly #reflectors = new Map<string, Reflector>()
+export class KubeWatchCache implements Disposable {
+  readonly #parts: KubeReflectorParts
+  readonly #reflectors = new Map<string, KubeReflector>()
 
-  constructor(parts: ReflectorParts) {
+  constructor(parts: KubeReflectorParts) {
     this.#parts = parts
   }
 
@@ -31,28 +31,30 @@ export class Watches implements Disposable {
    * @returns undefined if data is still missing, in which case `onChange` is called later. `isStale` is true if a list
    *   may be out of date.
    */
-  async read<T>(compute: (reader: WatchReader) => Promise<T>): Promise<{ result: T; isStale: boolean } | undefined> {
+  async read<T>(
+    compute: (reader: WatchCacheReader) => Promise<T>,
+  ): Promise<{ result: T; isStale: boolean } | undefined> {
     const unused = new Set(this.#reflectors.keys())
     let isComplete = true
     let isStale = false
-    const use = (target: Selection): Reflector => {
+    const use = (target: KubeWatchTarget): KubeReflector => {
       const key = `${target.path} ${target.name ?? ''}`
-      const reflector = this.#reflectors.get(key) ?? new Reflector(target, this.#parts)
+      const reflector = this.#reflectors.get(key) ?? new KubeReflector(target, this.#parts)
       this.#reflectors.set(key, reflector)
       unused.delete(key)
       return reflector
     }
     const result = await compute({
-      list<O>(target: Selection) {
+      list<O>(target: KubeWatchTarget) {
         const { objects, failure } = use(target)
         isComplete &&= objects !== undefined
         isStale ||= failure !== undefined
         return [...(objects?.values() ?? [])] as O[]
       },
-      find<O>(target: Selection) {
+      find<O>(target: KubeWatchTarget) {
         const found = findOnlyObject(use(target))
         isComplete &&= found !== undefined
-        return (found ?? 'unreadable') as O | Absence
+        return (found ?? 'unreadable') as O | MissingObjectReason
       },
     })
     if (!isComplete) return undefined
@@ -73,9 +75,10 @@ export class Watches implements Disposable {
 }
 
 /** Undefined while it is too early to tell. */
-function findOnlyObject({ objects, failure }: Reflector): KubeObject | Absence | undefined {
+function findOnlyObject({ objects, failure }: KubeReflector): KubeObject | MissingObjectReason | undefined {
   const count = failure?.count ?? 0
-  if (hasStatus(failure?.error, 403) && (objects === undefined || count >= DENIALS_UNTIL_REVOKED)) return 'forbidden'
+  if (isApiErrorWithStatus(failure?.error, 403) && (objects === undefined || count >= DENIALS_UNTIL_REVOKED))
+    return 'forbidden'
   if (objects !== undefined) return objects.values().next().value ?? 'missing'
   return count >= FAILURES_UNTIL_UNREADABLE ? 'unreadable' : undefined
 }

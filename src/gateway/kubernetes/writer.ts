@@ -1,5 +1,5 @@
 import type { Log } from '../../base/log.ts'
-import { type ApiClient, type ApiRequest, hasStatus, retryAfterMsOf } from './api-client.ts'
+import { getKubeRetryAfterMs, isApiErrorWithStatus, type KubeApiClient, type KubeApiRequest } from './api-client.ts'
 
 const CONCURRENCY = 4
 const TICK_MS = 250
@@ -7,7 +7,7 @@ const FIRST_BACKOFF_MS = 1_000
 const MAX_BACKOFF_MS = 30_000
 
 /** A change to one object. It names the version that it is based on, so it never overwrites a newer one. */
-export interface Write extends ApiRequest {
+export interface KubeWriteRequest extends KubeApiRequest {
   /** Identifies the object. */
   readonly id: string
   /** The write is sent only after every reconciliation has requested it for this long. */
@@ -15,7 +15,7 @@ export interface Write extends ApiRequest {
 }
 
 interface Attempt {
-  readonly write: Write
+  readonly write: KubeWriteRequest
   readonly backoffMs: number
   /** Infinity while the request is running. */
   repeatAt: number
@@ -26,23 +26,23 @@ interface Attempt {
  * repeated with exponential backoff. That covers failures, writes that the watch has not reported yet, and two replicas
  * that disagree.
  */
-export class Writer implements Disposable {
-  readonly #client: ApiClient
+export class KubeWriteQueue implements Disposable {
+  readonly #client: KubeApiClient
   readonly #log: Log
   readonly #attempts = new Map<string, Attempt>()
   readonly #timer = setInterval(() => this.#sendDue(), TICK_MS)
-  #pending = new Map<string, { readonly write: Write; readonly since: number; isRepeat?: boolean }>()
+  #pending = new Map<string, { readonly write: KubeWriteRequest; readonly since: number; isRepeat?: boolean }>()
   #running = 0
   /** `Retry-After` means that the server is overloaded, so it holds back every write. */
   #pausedUntil = 0
 
-  constructor(client: ApiClient, log: Log) {
+  constructor(client: KubeApiClient, log: Log) {
     this.#client = client
     this.#log = log
   }
 
   /** Replaces all waiting writes. They are sent in this order, in the background. */
-  replace(writes: readonly Write[]): void {
+  replace(writes: readonly KubeWriteRequest[]): void {
     const now = performance.now()
     const previous = this.#pending
     this.#pending = new Map(writes.map((write) => [write.id, { write, since: previous.get(write.id)?.since ?? now }]))
@@ -70,7 +70,7 @@ export class Writer implements Disposable {
     }
   }
 
-  async #send(write: Write, backoffMs: number): Promise<void> {
+  async #send(write: KubeWriteRequest, backoffMs: number): Promise<void> {
     const { method, path } = write
     const attempt = { write, backoffMs, repeatAt: Infinity }
     this.#attempts.set(write.id, attempt)
@@ -79,9 +79,9 @@ export class Writer implements Disposable {
       await this.#client.send(write)
       this.#log.debug({ method, path }, 'wrote to the Kubernetes API')
     } catch (error) {
-      this.#pausedUntil = Math.max(this.#pausedUntil, performance.now() + retryAfterMsOf(error))
+      this.#pausedUntil = Math.max(this.#pausedUntil, performance.now() + getKubeRetryAfterMs(error))
       // Someone else changed or deleted the object first, usually the other replica. The watch will report it.
-      const lostRace = hasStatus(error, 409) || (method !== 'POST' && hasStatus(error, 404))
+      const lostRace = isApiErrorWithStatus(error, 409) || (method !== 'POST' && isApiErrorWithStatus(error, 404))
       const fields = { method, path, reason: (error as Error).message }
       this.#log[lostRace ? 'debug' : 'warn'](fields, 'cannot write to the Kubernetes API; retrying')
     }
@@ -91,6 +91,6 @@ export class Writer implements Disposable {
   }
 }
 
-function serializeForComparison({ body }: Write): string {
+function serializeForComparison({ body }: KubeWriteRequest): string {
   return JSON.stringify(body, (key, value) => (key === 'resourceVersion' || key === 'lastTransitionTime' ? '' : value))
 }

@@ -1,18 +1,18 @@
 import { X509Certificate } from 'node:crypto'
-import type { Cluster } from '../kubernetes/cluster.ts'
+import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
 import {
   type BackendTlsPolicy,
-  GATEWAY_GROUP,
+  GATEWAY_API_GROUP,
   type Gateway,
-  type Reference,
-  refersTo,
+  type KubeObjectReference,
+  refersToCoreKind,
 } from '../kubernetes/gateway-api.ts'
-import { keyOf, oldestFirst, type Service, type ServicePort } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
-import type { BackendTls } from '../routing-table.ts'
-import { namespaceOf } from './grants.ts'
-import type { Round } from './round.ts'
-import { condition, mergeEntries, type Problem, writeStatus } from './status.ts'
+import { getNamespacedName, type KubeService, type KubeServicePort, sortByCreationTime } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { BackendTlsSettings } from '../routing-table.ts'
+import { getReferencedNamespace } from './grants.ts'
+import type { ReconcileInput } from './round.ts'
+import { buildStatusCondition, type ConditionProblem, mergeControllerStatuses, planStatusWrite } from './status.ts'
 
 /** The limit of `status.ancestors` in the CRD. */
 const MAX_ANCESTORS = 16
@@ -25,51 +25,55 @@ interface Target {
 }
 
 interface Validation {
-  readonly tls: BackendTls | 'invalid'
-  readonly rejection: Problem | undefined
-  readonly referenceProblem: Problem | undefined
+  readonly tls: BackendTlsSettings | 'invalid'
+  readonly rejection: ConditionProblem | undefined
+  readonly referenceProblem: ConditionProblem | undefined
 }
 
 /**
  * The BackendTLSPolicies of one reconciliation. A policy is validated, and its ConfigMaps are read, only if it concerns
  * our routes.
  */
-export class BackendTlsPolicies {
-  readonly #input: Round
+export class BackendTlsPolicyResolver {
+  readonly #input: ReconcileInput
   /** By Service, oldest policy first. */
   readonly #targets: ReadonlyMap<string, readonly Target[]>
   readonly #validations = new Map<BackendTlsPolicy, Validation>()
 
-  constructor(input: Round) {
+  constructor(input: ReconcileInput) {
     this.#input = input
-    const targets = oldestFirst(input.cluster.backendTlsPolicies).flatMap(listTargets)
+    const targets = sortByCreationTime(input.cluster.backendTlsPolicies).flatMap(listTargets)
     this.#targets = Map.groupBy(targets, ({ service }) => service)
   }
 
   /** Undefined for plain HTTP. An invalid policy must fail requests, and never fall back to plain HTTP. */
-  resolveTls(service: Service, port: ServicePort): BackendTls | 'invalid' | undefined {
-    const policy = this.#findWinner(keyOf(service), port.name) ?? this.#findWinner(keyOf(service), undefined)
+  resolveTls(service: KubeService, port: KubeServicePort): BackendTlsSettings | 'invalid' | undefined {
+    const policy =
+      this.#findWinner(getNamespacedName(service), port.name) ?? this.#findWinner(getNamespacedName(service), undefined)
     return policy && this.#validate(policy).tls
   }
 
   /** Gives each policy one entry for each of our Gateways that routes to one of its Services. */
-  planStatusWrites(gatewaysUsing: (service: string) => readonly Gateway[]): Write[] {
+  planStatusWrites(gatewaysUsing: (service: string) => readonly Gateway[]): KubeWriteRequest[] {
     const { cluster, settings } = this.#input
     return cluster.backendTlsPolicies.flatMap((policy) => {
       const targets = listTargets(policy)
       const present = policy.status?.ancestors ?? []
       const room = MAX_ANCESTORS - present.filter((each) => each.controllerName !== settings.controllerName).length
-      const gateways = oldestFirst([...new Set(targets.flatMap(({ service }) => gatewaysUsing(service)))])
+      const gateways = sortByCreationTime([...new Set(targets.flatMap(({ service }) => gatewaysUsing(service)))])
       const desired = gateways.slice(0, room).map(({ metadata: { namespace, name } }) => {
         const { rejection, referenceProblem } = this.#validate(policy)
         const targetProblem = targets.map((target) => this.#findTargetProblem(target)).find(Boolean)
         return {
-          ancestorRef: { group: GATEWAY_GROUP, kind: 'Gateway', namespace, name },
-          conditions: [condition('Accepted', targetProblem ?? rejection), condition('ResolvedRefs', referenceProblem)],
+          ancestorRef: { group: GATEWAY_API_GROUP, kind: 'Gateway', namespace, name },
+          conditions: [
+            buildStatusCondition('Accepted', targetProblem ?? rejection),
+            buildStatusCondition('ResolvedRefs', referenceProblem),
+          ],
         }
       })
-      return writeStatus('backendtlspolicies', policy, {
-        ancestors: mergeEntries(this.#input, policy, desired, present),
+      return planStatusWrite('backendtlspolicies', policy, {
+        ancestors: mergeControllerStatuses(this.#input, policy, desired, present),
       })
     })
   }
@@ -78,7 +82,7 @@ export class BackendTlsPolicies {
     return this.#targets.get(service)?.find((target) => target.portName === portName)?.policy
   }
 
-  #findTargetProblem({ policy, service, portName }: Target): Problem | undefined {
+  #findTargetProblem({ policy, service, portName }: Target): ConditionProblem | undefined {
     const ports = this.#input.cluster.services.get(service)?.spec.ports ?? []
     if (portName !== undefined && !ports.some(({ name }) => name === portName)) {
       return { reason: 'TargetNotFound', message: `Service ${service} has no port named ${portName}` }
@@ -97,11 +101,11 @@ export class BackendTlsPolicies {
 
 function listTargets(policy: BackendTlsPolicy): Target[] {
   return policy.spec.targetRefs
-    .filter((each) => refersTo(each, 'Service'))
+    .filter((each) => refersToCoreKind(each, 'Service'))
     .map((each) => ({ policy, service: `${policy.metadata.namespace}/${each.name}`, portName: each.sectionName }))
 }
 
-function validate(cluster: Cluster, policy: BackendTlsPolicy): Validation {
+function validate(cluster: ClusterSnapshot, policy: BackendTlsPolicy): Validation {
   const { hostname, caCertificateRefs = [], wellKnownCACertificates, subjectAltNames = [] } = policy.spec.validation
   const results = caCertificateRefs.map((reference) => readCaCertificate(cluster, policy, reference))
   const ca = results.filter((each) => typeof each === 'string').join('\n')
@@ -116,17 +120,22 @@ function validate(cluster: Cluster, policy: BackendTlsPolicy): Validation {
   return { tls, rejection, referenceProblem }
 }
 
-function readCaCertificate(cluster: Cluster, policy: BackendTlsPolicy, reference: Reference): string | Problem {
+function readCaCertificate(
+  cluster: ClusterSnapshot,
+  policy: BackendTlsPolicy,
+  reference: KubeObjectReference,
+): string | ConditionProblem {
   const { kind, name } = reference
-  if (!refersTo(reference, 'ConfigMap')) return { reason: 'InvalidKind', message: `${kind} ${name} is not a ConfigMap` }
+  if (!refersToCoreKind(reference, 'ConfigMap'))
+    return { reason: 'InvalidKind', message: `${kind} ${name} is not a ConfigMap` }
   const reason = 'InvalidCACertificateRef'
-  const configMap = cluster.findData('ConfigMap', namespaceOf(reference, policy), name)
+  const configMap = cluster.findData('ConfigMap', getReferencedNamespace(reference, policy), name)
   if (typeof configMap === 'string') return { reason, message: configMap }
   const pem = configMap.data?.['ca.crt'] ?? ''
   try {
     new X509Certificate(pem)
     return pem
   } catch {
-    return { reason, message: `ConfigMap ${keyOf(configMap)} has no PEM certificate under the key ca.crt` }
+    return { reason, message: `ConfigMap ${getNamespacedName(configMap)} has no PEM certificate under the key ca.crt` }
   }
 }

@@ -1,10 +1,10 @@
-import type { Cluster } from '../kubernetes/cluster.ts'
-import { type HttpRoute, type Reference, refersTo } from '../kubernetes/gateway-api.ts'
-import type { EndpointSlice, ServicePort } from '../kubernetes/objects.ts'
-import type { Backend, Endpoint } from '../routing-table.ts'
-import type { BackendTlsPolicies } from './backend-tls.ts'
-import { findMissingGrant, namespaceOf } from './grants.ts'
-import type { Problem } from './status.ts'
+import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import { type HttpRoute, type KubeObjectReference, refersToCoreKind } from '../kubernetes/gateway-api.ts'
+import type { EndpointSlice, KubeServicePort } from '../kubernetes/objects.ts'
+import type { BackendEndpoint, RouteBackend } from '../routing-table.ts'
+import type { BackendTlsPolicyResolver } from './backend-tls.ts'
+import { findMissingReferenceGrant, getReferencedNamespace } from './grants.ts'
+import type { ConditionProblem } from './status.ts'
 
 const UNSUPPORTED_PROTOCOLS = ['kubernetes.io/h2c', 'kubernetes.io/ws', 'kubernetes.io/wss']
 
@@ -12,21 +12,22 @@ const UNSUPPORTED_PROTOCOLS = ['kubernetes.io/h2c', 'kubernetes.io/ws', 'kuberne
 export interface ResolvedBackend {
   /** `NAMESPACE/NAME`. */
   readonly service: string
-  readonly backend: Backend | undefined
+  readonly backend: RouteBackend | undefined
 }
 
-export type BackendResolver = (route: HttpRoute, reference: Reference) => ResolvedBackend | Problem
+export type BackendResolver = (route: HttpRoute, reference: KubeObjectReference) => ResolvedBackend | ConditionProblem
 
 /** A resolver for one reconciliation. Routes to the same port of a Service share one list of endpoints. */
-export function createBackendResolver(cluster: Cluster, policies: BackendTlsPolicies): BackendResolver {
-  const endpointsByPort = new Map<ServicePort, Endpoint[]>()
+export function createBackendResolver(cluster: ClusterSnapshot, policies: BackendTlsPolicyResolver): BackendResolver {
+  const endpointsByPort = new Map<KubeServicePort, BackendEndpoint[]>()
   return (route, reference) => {
     const { kind, name } = reference
-    if (!refersTo(reference, 'Service')) return { reason: 'InvalidKind', message: `${kind} ${name} is not a Service` }
-    const missingGrant = findMissingGrant(cluster, 'HTTPRoute', route, reference)
+    if (!refersToCoreKind(reference, 'Service'))
+      return { reason: 'InvalidKind', message: `${kind} ${name} is not a Service` }
+    const missingGrant = findMissingReferenceGrant(cluster, 'HTTPRoute', route, reference)
     if (missingGrant) return missingGrant
 
-    const key = `${namespaceOf(reference, route)}/${name}`
+    const key = `${getReferencedNamespace(reference, route)}/${name}`
     const problem = (reason: string, text: string) => ({ reason, message: `Service ${key} ${text}` })
     const service = cluster.services.get(key)
     if (service === undefined) return problem('BackendNotFound', 'does not exist')
@@ -46,7 +47,7 @@ export function createBackendResolver(cluster: Cluster, policies: BackendTlsPoli
 }
 
 /** A slice has the pods' port numbers, so only the port name links it to the Service's port. */
-function listReadyEndpoints(slices: readonly EndpointSlice[], servicePort: ServicePort): Endpoint[] {
+function listReadyEndpoints(slices: readonly EndpointSlice[], servicePort: KubeServicePort): BackendEndpoint[] {
   return slices.flatMap(({ addressType, ports, endpoints }) => {
     const port = ports?.find(({ name = '' }) => name === (servicePort.name ?? ''))?.port
     if (port === undefined || addressType === 'FQDN') return []

@@ -1,9 +1,9 @@
-import type { Cluster } from '../kubernetes/cluster.ts'
+import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
 import type { Gateway, GatewayClass } from '../kubernetes/gateway-api.ts'
-import { oldestFirst } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
-import type { Round } from './round.ts'
-import { condition, mergeConditions, type Problem, writeStatus } from './status.ts'
+import { sortByCreationTime } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { ReconcileInput } from './round.ts'
+import { buildStatusCondition, type ConditionProblem, mergeStatusConditions, planStatusWrite } from './status.ts'
 
 const TESTED_RELEASES = ['v1.6', 'v1.7']
 
@@ -34,32 +34,35 @@ const SUPPORTED_FEATURES = [
 ].map((name) => ({ name }))
 
 /** For a GatewayClass or Gateway that has a `parametersRef`. */
-export const NO_PARAMETERS: Problem = { reason: 'InvalidParameters', message: 'parametersRef is not supported' }
+export const PARAMETERS_REF_UNSUPPORTED: ConditionProblem = {
+  reason: 'InvalidParameters',
+  message: 'parametersRef is not supported',
+}
 
 /** The Gateways whose class this controller has accepted, oldest first. */
-export function listOwnGateways(cluster: Cluster, controllerName: string): Gateway[] {
+export function listManagedGateways(cluster: ClusterSnapshot, controllerName: string): Gateway[] {
   const accepted = listManagedClasses(cluster, controllerName).filter(({ spec }) => spec.parametersRef === undefined)
   const names = new Set(accepted.map(({ metadata }) => metadata.name))
-  return oldestFirst(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
+  return sortByCreationTime(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
 }
 
 /** The writes that update the status of this controller's classes. */
-export function writeClassStatuses(input: Round): Write[] {
+export function planGatewayClassStatusWrites(input: ReconcileInput): KubeWriteRequest[] {
   return listManagedClasses(input.cluster, input.settings.controllerName).flatMap((each) => {
     const desired = [
-      condition('Accepted', each.spec.parametersRef && NO_PARAMETERS),
-      condition('SupportedVersion', findVersionProblem(input.cluster)),
+      buildStatusCondition('Accepted', each.spec.parametersRef && PARAMETERS_REF_UNSUPPORTED),
+      buildStatusCondition('SupportedVersion', findVersionProblem(input.cluster)),
     ]
-    const conditions = mergeConditions(input, each, desired, each.status?.conditions)
-    return writeStatus('gatewayclasses', each, { conditions, supportedFeatures: SUPPORTED_FEATURES })
+    const conditions = mergeStatusConditions(input, each, desired, each.status?.conditions)
+    return planStatusWrite('gatewayclasses', each, { conditions, supportedFeatures: SUPPORTED_FEATURES })
   })
 }
 
-function listManagedClasses(cluster: Cluster, controllerName: string): GatewayClass[] {
+function listManagedClasses(cluster: ClusterSnapshot, controllerName: string): GatewayClass[] {
   return cluster.gatewayClasses.filter(({ spec }) => spec.controllerName === controllerName)
 }
 
-function findVersionProblem({ bundleVersions }: Cluster): Problem | undefined {
+function findVersionProblem({ bundleVersions }: ClusterSnapshot): ConditionProblem | undefined {
   const isTested = (version: string) => TESTED_RELEASES.some((release) => version.startsWith(`${release}.`))
   if (bundleVersions.every(isTested)) return undefined
   const found = [...new Set(bundleVersions)].join(', ')

@@ -1,12 +1,12 @@
 import { hash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import type { Gateway } from '../kubernetes/gateway-api.ts'
-import { keyOf, type Service, type StringMap } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
+import { getNamespacedName, type KubeService, type StringMap } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
 import type { GatewaySettings } from '../settings.ts'
-import type { Reachability, ResolvedGateway } from './gateways.ts'
-import { PodPorts } from './pod-ports.ts'
-import type { Round } from './round.ts'
+import type { GatewayAddressStatus, ResolvedGateway } from './gateways.ts'
+import { PodPortAllocator } from './pod-ports.ts'
+import type { ReconcileInput } from './round.ts'
 
 const CONTROLLER = 'terramirror.dev/controller'
 const GATEWAY = 'terramirror.dev/gateway'
@@ -19,37 +19,41 @@ const COPIED_ANNOTATIONS = 'terramirror.dev/copied-annotations'
 const DELETE_DELAY_MS = 10_000
 
 /** The Service that gives a Gateway its address. */
-export interface GatewayService extends Reachability {
+export interface PlannedGatewayService extends GatewayAddressStatus {
   readonly gateway: ResolvedGateway
   readonly name: string
   readonly ports: readonly { readonly name: string; readonly port: number; readonly targetPort: number }[]
-  readonly writes: readonly Write[]
+  readonly writes: readonly KubeWriteRequest[]
 }
 
 /** Plans one Service for each Gateway, in the gateway's own namespace, and deletes those whose Gateway is gone. */
-export function planServices(
-  input: Round,
+export function planGatewayServices(
+  input: ReconcileInput,
   gateways: readonly ResolvedGateway[],
-): { services: GatewayService[]; writes: Write[] } {
+): { services: PlannedGatewayService[]; writes: KubeWriteRequest[] } {
   const { namespace, controllerName } = input.settings
   const own = [...input.cluster.services.values()].filter(
     ({ metadata }) => metadata.namespace === namespace && metadata.annotations?.[CONTROLLER] === controllerName,
   )
-  const podPorts = new PodPorts(own)
+  const podPorts = new PodPortAllocator(own)
   const services = gateways.map((gateway) => planService(input, gateway, podPorts))
   const needed = new Set(services.map(({ name }) => name))
   const deletions = own
     .filter(({ metadata }) => !needed.has(metadata.name) && metadata.deletionTimestamp === undefined)
-    .map(({ metadata: { name, uid } }): Write => {
+    .map(({ metadata: { name, uid } }): KubeWriteRequest => {
       const path = `/api/v1/namespaces/${namespace}/services/${name}`
       return { id: uid, method: 'DELETE', path, body: { preconditions: { uid } }, delayMs: DELETE_DELAY_MS }
     })
   return { services, writes: [...services.flatMap(({ writes }) => writes), ...deletions] }
 }
 
-function planService({ cluster, settings }: Round, gateway: ResolvedGateway, podPorts: PodPorts): GatewayService {
+function planService(
+  { cluster, settings }: ReconcileInput,
+  gateway: ResolvedGateway,
+  podPorts: PodPortAllocator,
+): PlannedGatewayService {
   // The name of a Gateway can be longer than that of a Service may be.
-  const name = `gateway-${hash('sha256', `${settings.controllerName} ${keyOf(gateway.object)}`).slice(0, 20)}`
+  const name = `gateway-${hash('sha256', `${settings.controllerName} ${getNamespacedName(gateway.object)}`).slice(0, 20)}`
   const numbers = new Set(gateway.listeners.filter((each) => each.isAccepted).map(({ spec }) => spec.port))
   const ports = [...numbers].flatMap((port) => {
     const targetPort = podPorts.assign(name, port)
@@ -69,7 +73,12 @@ function planService({ cluster, settings }: Round, gateway: ResolvedGateway, pod
   return { gateway, name, ports, writes, addresses, pending }
 }
 
-function describeService(settings: GatewaySettings, gateway: Gateway, name: string, ports: GatewayService['ports']) {
+function describeService(
+  settings: GatewaySettings,
+  gateway: Gateway,
+  name: string,
+  ports: PlannedGatewayService['ports'],
+) {
   const { namespace, controllerName, serviceType: type, podLabels: selector } = settings
   const { labels: copiedLabels = {}, annotations: copied = {} } = gateway.spec.infrastructure ?? {}
   const { name: gatewayName } = gateway.metadata
@@ -81,7 +90,7 @@ function describeService(settings: GatewaySettings, gateway: Gateway, name: stri
   const annotations = {
     ...copied,
     [CONTROLLER]: controllerName,
-    [GATEWAY]: keyOf(gateway),
+    [GATEWAY]: getNamespacedName(gateway),
     [COPIED_LABELS]: Object.keys(copiedLabels).join(),
     [COPIED_ANNOTATIONS]: Object.keys(copied).join(),
   }
@@ -90,7 +99,10 @@ function describeService(settings: GatewaySettings, gateway: Gateway, name: stri
   return { metadata: { namespace, name, labels, annotations }, spec: { type, selector, ports, ...trafficPolicy } }
 }
 
-function planServiceWrite(desired: ReturnType<typeof describeService>, present: Service | undefined): Write[] {
+function planServiceWrite(
+  desired: ReturnType<typeof describeService>,
+  present: KubeService | undefined,
+): KubeWriteRequest[] {
   const { metadata, spec } = desired
   const path = `/api/v1/namespaces/${metadata.namespace}/services`
   if (present === undefined) return [{ id: metadata.name, method: 'POST', path, body: desired }]
@@ -112,7 +124,7 @@ function diff(present: StringMap, desired: StringMap, ownKeys: readonly string[]
   return changed.length === 0 ? undefined : Object.fromEntries(changed.map((key) => [key, desired[key] ?? null]))
 }
 
-function getAddresses({ spec, status }: Service): readonly string[] {
+function getAddresses({ spec, status }: KubeService): readonly string[] {
   if (spec.type !== 'LoadBalancer') return spec.clusterIPs ?? []
   return (status?.loadBalancer?.ingress ?? []).flatMap(({ ip, hostname }) => ip ?? hostname ?? [])
 }

@@ -1,11 +1,11 @@
 import { isIP } from 'node:net'
 import type { Gateway } from '../kubernetes/gateway-api.ts'
-import type { Condition } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
-import { NO_PARAMETERS } from './gateway-classes.ts'
-import { type ResolvedListener, resolveListener } from './listeners.ts'
-import type { Round } from './round.ts'
-import { condition, mergeConditions, type Problem, writeStatus } from './status.ts'
+import type { KubeStatusCondition } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import { PARAMETERS_REF_UNSUPPORTED } from './gateway-classes.ts'
+import { type ResolvedGatewayListener, resolveGatewayListener } from './listeners.ts'
+import type { ReconcileInput } from './round.ts'
+import { buildStatusCondition, type ConditionProblem, mergeStatusConditions, planStatusWrite } from './status.ts'
 
 /** The limit of `status.addresses` in the CRD. */
 const MAX_ADDRESSES = 16
@@ -13,56 +13,61 @@ const MAX_ADDRESSES = 16
 export interface ResolvedGateway {
   readonly object: Gateway
   /** Why the whole Gateway is rejected. */
-  readonly problem: Problem | undefined
-  readonly listeners: readonly ResolvedListener[]
+  readonly problem: ConditionProblem | undefined
+  readonly listeners: readonly ResolvedGatewayListener[]
 }
 
 /** Where clients reach a Gateway, and what its Service still lacks. */
-export interface Reachability {
+export interface GatewayAddressStatus {
   readonly addresses: readonly string[]
-  readonly pending: Problem | undefined
+  readonly pending: ConditionProblem | undefined
 }
 
-export function resolveGateway(input: Round, object: Gateway): ResolvedGateway {
+export function resolveGateway(input: ReconcileInput, object: Gateway): ResolvedGateway {
   const problem = findUnsupportedField(object)
-  const listeners = object.spec.listeners.map((listener) => resolveListener(input, object, listener, problem))
+  const listeners = object.spec.listeners.map((listener) => resolveGatewayListener(input, object, listener, problem))
   return { object, problem, listeners }
 }
 
-export function writeGatewayStatus(
-  input: Round,
+export function planGatewayStatusWrite(
+  input: ReconcileInput,
   gateway: ResolvedGateway,
-  { addresses, pending }: Reachability,
-  countRoutes: (listener: ResolvedListener) => number,
-): Write[] {
+  { addresses, pending }: GatewayAddressStatus,
+  countRoutes: (listener: ResolvedGatewayListener) => number,
+): KubeWriteRequest[] {
   const { object, problem, listeners } = gateway
   const invalid = { reason: 'Invalid', message: problem?.message ?? 'No listener is valid' }
-  const programmed = condition('Programmed', listeners.some((each) => each.isProgrammed) ? pending : invalid)
-  return writeStatus('gateways', object, {
+  const programmed = buildStatusCondition('Programmed', listeners.some((each) => each.isProgrammed) ? pending : invalid)
+  return planStatusWrite('gateways', object, {
     addresses: addresses
       .slice(0, MAX_ADDRESSES)
       .map((value) => ({ type: isIP(value) ? 'IPAddress' : 'Hostname', value })),
-    conditions: mergeConditions(input, object, [acceptedCondition(gateway), programmed], object.status?.conditions),
+    conditions: mergeStatusConditions(
+      input,
+      object,
+      [acceptedCondition(gateway), programmed],
+      object.status?.conditions,
+    ),
     listeners: listeners.map((listener) => {
       const { spec, supportedKinds } = listener
       const present = object.status?.listeners?.find(({ name }) => name === spec.name)
-      const conditions = mergeConditions(input, object, listener.conditions, present?.conditions)
+      const conditions = mergeStatusConditions(input, object, listener.conditions, present?.conditions)
       return { name: spec.name, supportedKinds, attachedRoutes: countRoutes(listener), conditions }
     }),
   })
 }
 
 /** Ignoring these fields would publish the Gateway at another address, or with less protection, than requested. */
-function findUnsupportedField({ spec }: Gateway): Problem | undefined {
-  if (spec.infrastructure?.parametersRef) return NO_PARAMETERS
+function findUnsupportedField({ spec }: Gateway): ConditionProblem | undefined {
+  if (spec.infrastructure?.parametersRef) return PARAMETERS_REF_UNSUPPORTED
   if (spec.addresses?.length) return { reason: 'UnsupportedAddress', message: 'spec.addresses is not supported' }
   if (!spec.tls?.frontend && !spec.tls?.backend) return undefined
   return { reason: 'Invalid', message: 'Client certificates (spec.tls) are not supported' }
 }
 
-function acceptedCondition({ problem, listeners }: ResolvedGateway): Condition {
+function acceptedCondition({ problem, listeners }: ResolvedGateway): KubeStatusCondition {
   const invalid = listeners.filter((each) => !each.isProgrammed).map(({ spec }) => spec.name)
-  if (problem || invalid.length === 0) return condition('Accepted', problem)
+  if (problem || invalid.length === 0) return buildStatusCondition('Accepted', problem)
   const status = listeners.some((each) => each.isAccepted) ? 'True' : 'False'
   return { type: 'Accepted', status, reason: 'ListenersNotValid', message: `Invalid listeners: ${invalid.join(', ')}` }
 }

@@ -1,9 +1,9 @@
-import type { Cluster } from '../kubernetes/cluster.ts'
-import { GATEWAY_GROUP, type Reference } from '../kubernetes/gateway-api.ts'
+import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import { GATEWAY_API_GROUP, type KubeObjectReference } from '../kubernetes/gateway-api.ts'
 import type { KubeObject } from '../kubernetes/objects.ts'
-import type { Problem } from './status.ts'
+import type { ConditionProblem } from './status.ts'
 
-export function namespaceOf(reference: Reference, owner: KubeObject): string {
+export function getReferencedNamespace(reference: KubeObjectReference, owner: KubeObject): string {
   return reference.namespace ?? owner.metadata.namespace ?? ''
 }
 
@@ -11,20 +11,22 @@ export function namespaceOf(reference: Reference, owner: KubeObject): string {
  * A reference into another namespace needs a ReferenceGrant there. The result does not reveal whether the target
  * exists.
  */
-export function findMissingGrant(
-  cluster: Cluster,
+export function findMissingReferenceGrant(
+  cluster: ClusterSnapshot,
   ownerKind: 'Gateway' | 'HTTPRoute',
   owner: KubeObject,
-  reference: Reference,
-): Problem | undefined {
+  reference: KubeObjectReference,
+): ConditionProblem | undefined {
   const source = owner.metadata.namespace
-  const target = namespaceOf(reference, owner)
+  const target = getReferencedNamespace(reference, owner)
   if (source === target) return undefined
   const { group, kind, name } = reference
   const isGranted = cluster.grants.some(
     ({ metadata, spec }) =>
       metadata.namespace === target &&
-      spec?.from.some((from) => from.group === GATEWAY_GROUP && from.kind === ownerKind && from.namespace === source) &&
+      spec?.from.some(
+        (from) => from.group === GATEWAY_API_GROUP && from.kind === ownerKind && from.namespace === source,
+      ) &&
       spec.to.some((to) => to.group === group && to.kind === kind && (to.name ?? name) === name),
   )
   if (isGranted) return undefined

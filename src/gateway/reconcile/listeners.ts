@@ -1,16 +1,16 @@
-import { ANY_HOST, intersects } from '../hostnames.ts'
-import { GATEWAY_GROUP, type Gateway, type Listener } from '../kubernetes/gateway-api.ts'
-import type { Condition } from '../kubernetes/objects.ts'
+import { ANY_HOST_PATTERN, hostPatternsOverlap } from '../hostnames.ts'
+import { GATEWAY_API_GROUP, type Gateway, type GatewayListener } from '../kubernetes/gateway-api.ts'
+import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { ListenerCertificate } from '../listener-certificate.ts'
-import { INVALID_TLS_CONFIG, resolveCertificate } from './certificates.ts'
-import type { Round } from './round.ts'
-import { condition, isProblem, type Problem, warning } from './status.ts'
+import { INVALID_TLS_CONFIG_REASON, resolveListenerCertificate } from './certificates.ts'
+import type { ReconcileInput } from './round.ts'
+import { buildStatusCondition, buildWarningCondition, type ConditionProblem, isConditionProblem } from './status.ts'
 
 const PROTOCOLS = ['HTTP', 'HTTPS']
-const HTTP_ROUTE = { group: GATEWAY_GROUP, kind: 'HTTPRoute' }
+const HTTP_ROUTE = { group: GATEWAY_API_GROUP, kind: 'HTTPRoute' }
 
-export interface ResolvedListener {
-  readonly spec: Listener
+export interface ResolvedGatewayListener {
+  readonly spec: GatewayListener
   /** Its hostname pattern. */
   readonly hostname: string
   /** An accepted listener gets a port. Only a programmed one serves routes. */
@@ -18,16 +18,16 @@ export interface ResolvedListener {
   readonly isProgrammed: boolean
   readonly certificate: ListenerCertificate | undefined
   readonly supportedKinds: readonly (typeof HTTP_ROUTE)[]
-  readonly conditions: readonly Condition[]
+  readonly conditions: readonly KubeStatusCondition[]
 }
 
 /** Validates a listener. `gatewayProblem` is set if its whole Gateway is rejected. */
-export function resolveListener(
-  input: Round,
+export function resolveGatewayListener(
+  input: ReconcileInput,
   gateway: Gateway,
-  spec: Listener,
-  gatewayProblem: Problem | undefined,
-): ResolvedListener {
+  spec: GatewayListener,
+  gatewayProblem: ConditionProblem | undefined,
+): ResolvedGatewayListener {
   const isSupported = PROTOCOLS.includes(spec.protocol)
   const conflict = isSupported ? findConflict(gateway, spec) : undefined
   const rejection = isSupported ? conflict : { reason: 'UnsupportedProtocol', message: 'Use HTTP or HTTPS' }
@@ -38,23 +38,23 @@ export function resolveListener(
     : { reason: 'InvalidRouteKinds', message: 'Only HTTPRoute is supported' }
   const supportedKinds = isSupported && kinds.some(isHttpRoute) ? [HTTP_ROUTE] : []
 
-  const certificate = spec.protocol === 'HTTPS' ? resolveCertificate(input, gateway, spec) : undefined
-  const tlsProblem = isProblem(certificate) ? certificate : undefined
-  const configProblem = tlsProblem?.reason === INVALID_TLS_CONFIG ? tlsProblem : undefined
+  const certificate = spec.protocol === 'HTTPS' ? resolveListenerCertificate(input, gateway, spec) : undefined
+  const tlsProblem = isConditionProblem(certificate) ? certificate : undefined
+  const configProblem = tlsProblem?.reason === INVALID_TLS_CONFIG_REASON ? tlsProblem : undefined
   const blocker = gatewayProblem ?? rejection ?? tlsProblem ?? (supportedKinds.length === 0 ? kindProblem : undefined)
   return {
     spec,
-    hostname: spec.hostname ?? ANY_HOST,
+    hostname: spec.hostname ?? ANY_HOST_PATTERN,
     isAccepted: !gatewayProblem && !rejection,
     isProgrammed: !blocker,
-    certificate: isProblem(certificate) ? undefined : certificate,
+    certificate: isConditionProblem(certificate) ? undefined : certificate,
     supportedKinds,
     conditions: [
-      condition('Accepted', rejection),
-      condition('ResolvedRefs', configProblem ? kindProblem : (tlsProblem ?? kindProblem)),
-      condition('Programmed', configProblem ?? (blocker && { reason: 'Invalid', message: blocker.message })),
-      ...warning('Conflicted', conflict),
-      ...warning('OverlappingTLSConfig', rejection ? undefined : findOverlap(gateway, spec)),
+      buildStatusCondition('Accepted', rejection),
+      buildStatusCondition('ResolvedRefs', configProblem ? kindProblem : (tlsProblem ?? kindProblem)),
+      buildStatusCondition('Programmed', configProblem ?? (blocker && { reason: 'Invalid', message: blocker.message })),
+      ...buildWarningCondition('Conflicted', conflict),
+      ...buildWarningCondition('OverlappingTLSConfig', rejection ? undefined : findOverlap(gateway, spec)),
     ],
   }
 }
@@ -64,19 +64,21 @@ function isHttpRoute({ group, kind }: typeof HTTP_ROUTE): boolean {
 }
 
 /** The specification forbids picking a winner, so all listeners on the port are rejected. */
-function findConflict(gateway: Gateway, listener: Listener): Problem | undefined {
+function findConflict(gateway: Gateway, listener: GatewayListener): ConditionProblem | undefined {
   if (othersOnPort(gateway, listener).every(({ protocol }) => protocol === listener.protocol)) return undefined
   return { reason: 'ProtocolConflict', message: `Port ${listener.port} has both HTTP and HTTPS listeners` }
 }
 
-function findOverlap(gateway: Gateway, listener: Listener): Problem | undefined {
+function findOverlap(gateway: Gateway, listener: GatewayListener): ConditionProblem | undefined {
   if (listener.protocol !== 'HTTPS') return undefined
-  const own = listener.hostname ?? ANY_HOST
-  const other = othersOnPort(gateway, listener).find(({ hostname = ANY_HOST }) => intersects(hostname, own))
+  const own = listener.hostname ?? ANY_HOST_PATTERN
+  const other = othersOnPort(gateway, listener).find(({ hostname = ANY_HOST_PATTERN }) =>
+    hostPatternsOverlap(hostname, own),
+  )
   return other && { reason: 'OverlappingHostnames', message: `The hostname overlaps with listener ${other.name}` }
 }
 
-function othersOnPort({ spec }: Gateway, listener: Listener): Listener[] {
+function othersOnPort({ spec }: Gateway, listener: GatewayListener): GatewayListener[] {
   return spec.listeners.filter(
     (each) => each !== listener && each.port === listener.port && PROTOCOLS.includes(each.protocol),
   )

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { oldestFirst, type Service } from '../kubernetes/objects.ts'
+import { type KubeService, sortByCreationTime } from '../kubernetes/objects.ts'
 
 /** Unprivileged, and below the ports that Linux picks for outgoing connections. */
 const FIRST_PORT = 10_000
@@ -9,12 +9,12 @@ const PORT_COUNT = 22_000
  * Assigns a pod port to each Gateway port. The Services record it as `targetPort`, so replicas agree without talking to
  * each other. If two Services claim one port, the older Service keeps it.
  */
-export class PodPorts {
+export class PodPortAllocator {
   readonly #assigned = new Map<string, number>()
   readonly #taken = new Set<number>()
 
-  constructor(services: readonly Service[]) {
-    for (const { metadata, spec } of oldestFirst(services)) {
+  constructor(services: readonly KubeService[]) {
+    for (const { metadata, spec } of sortByCreationTime(services)) {
       for (const { port, targetPort } of spec.ports ?? []) {
         if (typeof targetPort !== 'number' || targetPort < FIRST_PORT || this.#taken.has(targetPort)) continue
         this.#assigned.set(`${metadata.name}:${port}`, targetPort)

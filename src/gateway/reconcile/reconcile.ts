@@ -1,36 +1,38 @@
-import { keyOf, oldestFirst } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
-import type { GatewayPort, Match, RoutingTable, VirtualHost } from '../routing-table.ts'
-import { BackendTlsPolicies } from './backend-tls.ts'
+import { getNamespacedName, sortByCreationTime } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { GatewayPort, RouteMatcher, RoutingTable, VirtualHost } from '../routing-table.ts'
+import { BackendTlsPolicyResolver } from './backend-tls.ts'
 import { createBackendResolver } from './backends.ts'
-import { listOwnGateways, writeClassStatuses } from './gateway-classes.ts'
-import { type GatewayService, planServices } from './gateway-services.ts'
-import { resolveGateway, writeGatewayStatus } from './gateways.ts'
-import type { ResolvedListener } from './listeners.ts'
-import type { Round } from './round.ts'
-import { type Attachment, attachRoute } from './routes.ts'
+import { listManagedGateways, planGatewayClassStatusWrites } from './gateway-classes.ts'
+import { type PlannedGatewayService, planGatewayServices } from './gateway-services.ts'
+import { planGatewayStatusWrite, resolveGateway } from './gateways.ts'
+import type { ResolvedGatewayListener } from './listeners.ts'
+import type { ReconcileInput } from './round.ts'
+import { attachRouteToListeners, type RouteAttachment } from './routes.ts'
 
 /** What to serve, and what to change in the cluster. */
-export interface Plan {
+export interface ReconcilePlan {
   readonly table: RoutingTable
   /** Empty when the cluster has converged. */
-  readonly writes: readonly Write[]
+  readonly writes: readonly KubeWriteRequest[]
 }
 
 /** Computes the plan from the input alone, without I/O. Replicas that see the same objects get the same plan. */
-export function reconcile(input: Round): Plan {
+export function reconcileGateways(input: ReconcileInput): ReconcilePlan {
   const { cluster, settings } = input
-  const gateways = listOwnGateways(cluster, settings.controllerName).map((each) => resolveGateway(input, each))
-  const { services, writes: serviceWrites } = planServices(input, gateways)
+  const gateways = listManagedGateways(cluster, settings.controllerName).map((each) => resolveGateway(input, each))
+  const { services, writes: serviceWrites } = planGatewayServices(input, gateways)
 
-  const policies = new BackendTlsPolicies(input)
+  const policies = new BackendTlsPolicyResolver(input)
   const resolveBackend = createBackendResolver(cluster, policies)
-  const gatewaysByKey = new Map(gateways.map((gateway) => [keyOf(gateway.object), gateway]))
-  const routes = oldestFirst(cluster.routes).map((route) => attachRoute(input, route, gatewaysByKey, resolveBackend))
+  const gatewaysByKey = new Map(gateways.map((gateway) => [getNamespacedName(gateway.object), gateway]))
+  const routes = sortByCreationTime(cluster.routes).map((route) =>
+    attachRouteToListeners(input, route, gatewaysByKey, resolveBackend),
+  )
 
   const attachments = routes.flatMap((route) => route.attachments)
   const byListener = Map.groupBy(attachments, ({ listener }) => listener)
-  const countRoutes = (listener: ResolvedListener) =>
+  const countRoutes = (listener: ResolvedGatewayListener) =>
     byListener.get(listener)?.filter((each) => each.isAccepted).length ?? 0
   const gatewaysUsing = (service: string) =>
     attachments.filter(({ rules }) => rules.some((rule) => rule.services.includes(service))).map((each) => each.gateway)
@@ -38,8 +40,8 @@ export function reconcile(input: Round): Plan {
     table: buildTable(services, byListener),
     writes: [
       ...serviceWrites,
-      ...writeClassStatuses(input),
-      ...services.flatMap((service) => writeGatewayStatus(input, service.gateway, service, countRoutes)),
+      ...planGatewayClassStatusWrites(input),
+      ...services.flatMap((service) => planGatewayStatusWrite(input, service.gateway, service, countRoutes)),
       ...policies.planStatusWrites(gatewaysUsing),
       ...routes.flatMap((route) => route.writes),
     ],
@@ -47,15 +49,15 @@ export function reconcile(input: Round): Plan {
 }
 
 function buildTable(
-  services: readonly GatewayService[],
-  attachments: ReadonlyMap<ResolvedListener, readonly Attachment[]>,
+  services: readonly PlannedGatewayService[],
+  attachments: ReadonlyMap<ResolvedGatewayListener, readonly RouteAttachment[]>,
 ): RoutingTable {
   const table = new Map<number, GatewayPort>()
   for (const { gateway, ports } of services) {
     for (const { port, targetPort } of ports) {
       const listeners = gateway.listeners.filter(({ isAccepted, spec }) => isAccepted && spec.port === port)
       table.set(targetPort, {
-        gateway: keyOf(gateway.object),
+        gateway: getNamespacedName(gateway.object),
         port,
         scheme: listeners[0]?.spec.protocol === 'HTTPS' ? 'https' : 'http',
         listeners: new Map(listeners.map((each) => [each.hostname, buildVirtualHost(each, attachments.get(each))])),
@@ -65,8 +67,11 @@ function buildTable(
   return table
 }
 
-function buildVirtualHost(listener: ResolvedListener, attachments: readonly Attachment[] = []): VirtualHost {
-  const matches = new Map<string, Match[]>()
+function buildVirtualHost(
+  listener: ResolvedGatewayListener,
+  attachments: readonly RouteAttachment[] = [],
+): VirtualHost {
+  const matches = new Map<string, RouteMatcher[]>()
   for (const { hostnames, rules } of listener.isProgrammed ? attachments : []) {
     for (const hostname of hostnames) {
       const list = matches.get(hostname) ?? []
@@ -79,7 +84,7 @@ function buildVirtualHost(listener: ResolvedListener, attachments: readonly Atta
 }
 
 /** Sorting is stable, so a tie goes to the older route, and within a route to the earlier rule. */
-function byPrecedence(a: Match, b: Match): number {
+function byPrecedence(a: RouteMatcher, b: RouteMatcher): number {
   return (
     Number(b.isExact) - Number(a.isExact) ||
     b.path.length - a.path.length ||

@@ -1,69 +1,77 @@
-import { intersects } from '../hostnames.ts'
-import type { Cluster } from '../kubernetes/cluster.ts'
-import { GATEWAY_GROUP, type Gateway, type HttpRoute, type Reference } from '../kubernetes/gateway-api.ts'
-import { matchesSelector } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
+import { hostPatternsOverlap } from '../hostnames.ts'
+import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import { GATEWAY_API_GROUP, type Gateway, type HttpRoute, type KubeObjectReference } from '../kubernetes/gateway-api.ts'
+import { matchesLabelSelector } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
 import type { BackendResolver } from './backends.ts'
 import type { ResolvedGateway } from './gateways.ts'
-import { namespaceOf } from './grants.ts'
-import type { ResolvedListener } from './listeners.ts'
-import type { Round } from './round.ts'
-import { type ResolvedRule, resolveRule } from './rules.ts'
-import { condition, isProblem, mergeEntries, type Problem, warning, writeStatus } from './status.ts'
+import { getReferencedNamespace } from './grants.ts'
+import type { ResolvedGatewayListener } from './listeners.ts'
+import type { ReconcileInput } from './round.ts'
+import { type ResolvedRouteRule, resolveRouteRule } from './rules.ts'
+import {
+  buildStatusCondition,
+  buildWarningCondition,
+  type ConditionProblem,
+  isConditionProblem,
+  mergeControllerStatuses,
+  planStatusWrite,
+} from './status.ts'
 
 /** A route on a listener. */
-export interface Attachment {
+export interface RouteAttachment {
   readonly gateway: Gateway
-  readonly listener: ResolvedListener
+  readonly listener: ResolvedGatewayListener
   readonly hostnames: readonly string[]
-  readonly rules: readonly ResolvedRule[]
+  readonly rules: readonly ResolvedRouteRule[]
   /** False if no rule is supported. Its requests then get 500 instead of reaching another route. */
   readonly isAccepted: boolean
 }
 
 /** Attaches a route to the listeners of our `gateways` (by `NAMESPACE/NAME`), and brings its status up to date. */
-export function attachRoute(
-  input: Round,
+export function attachRouteToListeners(
+  input: ReconcileInput,
   route: HttpRoute,
   gateways: ReadonlyMap<string, ResolvedGateway>,
   resolveBackend: BackendResolver,
-): { attachments: Attachment[]; writes: Write[] } {
+): { attachments: RouteAttachment[]; writes: KubeWriteRequest[] } {
   const parents = (route.spec.parentRefs ?? []).flatMap((parentRef) => {
-    const gateway = gateways.get(`${namespaceOf(parentRef, route)}/${parentRef.name}`)
-    if (gateway === undefined || parentRef.group !== GATEWAY_GROUP || parentRef.kind !== 'Gateway') return []
+    const gateway = gateways.get(`${getReferencedNamespace(parentRef, route)}/${parentRef.name}`)
+    if (gateway === undefined || parentRef.group !== GATEWAY_API_GROUP || parentRef.kind !== 'Gateway') return []
     return { parentRef, gateway: gateway.object, selected: selectListeners(input.cluster, route, parentRef, gateway) }
   })
-  const rules = parents.length === 0 ? [] : route.spec.rules.map((rule) => resolveRule(route, rule, resolveBackend))
+  const rules =
+    parents.length === 0 ? [] : route.spec.rules.map((rule) => resolveRouteRule(route, rule, resolveBackend))
   const unsupported = rules.every((rule) => rule.unsupported) ? rules[0]?.unsupported : undefined
 
   // Two parentRefs can select the same listener.
-  const attachments = new Map<ResolvedListener, Attachment>()
+  const attachments = new Map<ResolvedGatewayListener, RouteAttachment>()
   for (const { gateway, selected } of parents) {
-    for (const listener of isProblem(selected) ? [] : selected) {
+    for (const listener of isConditionProblem(selected) ? [] : selected) {
       const hostnames = hostnamesOn(listener, route)
       attachments.set(listener, { gateway, listener, hostnames, rules, isAccepted: !unsupported })
     }
   }
 
   const entries = parents.map(({ parentRef, selected }) => {
-    const rejection = isProblem(selected) ? selected : unsupported
+    const rejection = isConditionProblem(selected) ? selected : unsupported
     const conditions = [
-      condition('Accepted', rejection),
-      condition('ResolvedRefs', rules.find((rule) => rule.referenceProblem)?.referenceProblem),
-      ...warning('PartiallyInvalid', rejection ? undefined : describeDroppedRules(rules)),
+      buildStatusCondition('Accepted', rejection),
+      buildStatusCondition('ResolvedRefs', rules.find((rule) => rule.referenceProblem)?.referenceProblem),
+      ...buildWarningCondition('PartiallyInvalid', rejection ? undefined : describeDroppedRules(rules)),
     ]
     return { parentRef, conditions }
   })
-  const status = { parents: mergeEntries(input, route, entries, route.status?.parents) }
-  return { attachments: [...attachments.values()], writes: writeStatus('httproutes', route, status) }
+  const status = { parents: mergeControllerStatuses(input, route, entries, route.status?.parents) }
+  return { attachments: [...attachments.values()], writes: planStatusWrite('httproutes', route, status) }
 }
 
 function selectListeners(
-  cluster: Cluster,
+  cluster: ClusterSnapshot,
   route: HttpRoute,
-  { sectionName, port }: Reference,
+  { sectionName, port }: KubeObjectReference,
   gateway: ResolvedGateway,
-): ResolvedListener[] | Problem {
+): ResolvedGatewayListener[] | ConditionProblem {
   const named = gateway.listeners.filter(
     ({ spec }) => (sectionName ?? spec.name) === spec.name && (port ?? spec.port) === spec.port,
   )
@@ -77,21 +85,26 @@ function selectListeners(
   return { reason: 'NoMatchingListenerHostname', message: 'No listener matches a hostname of the route' }
 }
 
-function allows(cluster: Cluster, gateway: Gateway, listener: ResolvedListener, { metadata }: HttpRoute): boolean {
+function allows(
+  cluster: ClusterSnapshot,
+  gateway: Gateway,
+  listener: ResolvedGatewayListener,
+  { metadata }: HttpRoute,
+): boolean {
   if (listener.supportedKinds.length === 0) return false
   const { from, selector } = listener.spec.allowedRoutes.namespaces
   if (from === 'All') return true
   if (from === 'Same') return metadata.namespace === gateway.metadata.namespace
   const labels = cluster.namespaces.get(metadata.namespace ?? '')?.metadata.labels
-  return from === 'Selector' && selector !== undefined && labels !== undefined && matchesSelector(selector, labels)
+  return from === 'Selector' && selector !== undefined && labels !== undefined && matchesLabelSelector(selector, labels)
 }
 
-function hostnamesOn({ hostname }: ResolvedListener, { spec }: HttpRoute): string[] {
-  return spec.hostnames?.length ? spec.hostnames.filter((each) => intersects(each, hostname)) : [hostname]
+function hostnamesOn({ hostname }: ResolvedGatewayListener, { spec }: HttpRoute): string[] {
+  return spec.hostnames?.length ? spec.hostnames.filter((each) => hostPatternsOverlap(each, hostname)) : [hostname]
 }
 
 /** The specification prescribes the first two words. */
-function describeDroppedRules(rules: readonly ResolvedRule[]): Problem | undefined {
+function describeDroppedRules(rules: readonly ResolvedRouteRule[]): ConditionProblem | undefined {
   const dropped = rules.flatMap(({ unsupported }, index) =>
     unsupported ? `Dropped Rule spec.rules[${index}]: ${unsupported.message}` : [],
   )

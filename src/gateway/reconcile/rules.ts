@@ -1,36 +1,40 @@
-import type { HttpRoute, NamedValue, RouteMatch, RouteRule } from '../kubernetes/gateway-api.ts'
-import { keyOf } from '../kubernetes/objects.ts'
-import type { Match, Rule } from '../routing-table.ts'
+import type { HttpRoute, HttpRouteMatch, HttpRouteRule, NameValuePair } from '../kubernetes/gateway-api.ts'
+import { getNamespacedName } from '../kubernetes/objects.ts'
+import type { RouteMatcher, RoutingRule } from '../routing-table.ts'
 import type { BackendResolver } from './backends.ts'
-import { isProblem, type Problem } from './status.ts'
+import { type ConditionProblem, isConditionProblem } from './status.ts'
 
 const FILTERS = ['RequestHeaderModifier', 'RequestRedirect']
 const FIELDS = ['name', 'matches', 'filters', 'backendRefs', 'timeouts']
 const UNIT_MS: Readonly<Record<string, number>> = { h: 3_600_000, m: 60_000, s: 1000, ms: 1 }
-const EVERY_REQUEST: RouteMatch = { path: { type: 'PathPrefix', value: '/' } }
+const EVERY_REQUEST: HttpRouteMatch = { path: { type: 'PathPrefix', value: '/' } }
 
 /** A rule of a route, in the form of the routing table. */
-export interface ResolvedRule {
-  readonly matches: readonly Match[]
+export interface ResolvedRouteRule {
+  readonly matches: readonly RouteMatcher[]
   /** `NAMESPACE/NAME` of its Services. */
   readonly services: readonly string[]
-  readonly unsupported: Problem | undefined
-  readonly referenceProblem: Problem | undefined
+  readonly unsupported: ConditionProblem | undefined
+  readonly referenceProblem: ConditionProblem | undefined
 }
 
 /**
  * A rule that needs an unsupported feature is dropped, so that it takes no requests from other routes. If it has a
  * filter, it returns 500 instead, because skipping a filter could skip authentication.
  */
-export function resolveRule(route: HttpRoute, spec: RouteRule, resolveBackend: BackendResolver): ResolvedRule {
+export function resolveRouteRule(
+  route: HttpRoute,
+  spec: HttpRouteRule,
+  resolveBackend: BackendResolver,
+): ResolvedRouteRule {
   const { filters = [], backendRefs = [], timeouts } = spec
   const unsupported = findUnsupported(spec)
   const references = backendRefs.map((each) => ({ weight: each.weight, target: resolveBackend(route, each) }))
   const targets = references.map(({ target }) => target)
-  const rule: Rule = unsupported
-    ? { route: keyOf(route), backends: [] }
+  const rule: RoutingRule = unsupported
+    ? { route: getNamespacedName(route), backends: [] }
     : {
-        route: keyOf(route),
+        route: getNamespacedName(route),
         redirect: filters.find((each) => each.requestRedirect)?.requestRedirect,
         headerModifier: filters.find((each) => each.requestHeaderModifier)?.requestHeaderModifier,
         timeouts: timeouts && {
@@ -39,7 +43,7 @@ export function resolveRule(route: HttpRoute, spec: RouteRule, resolveBackend: B
         },
         backends: references.map(({ weight, target }) => ({
           weight,
-          backend: isProblem(target) ? undefined : target.backend,
+          backend: isConditionProblem(target) ? undefined : target.backend,
         })),
       }
   const matches = spec.matches.length === 0 ? [EVERY_REQUEST] : spec.matches.filter(isSupportedMatch)
@@ -49,13 +53,13 @@ export function resolveRule(route: HttpRoute, spec: RouteRule, resolveBackend: B
     : undefined
   return {
     matches: isDropped ? [] : matches.map((match) => toMatch(match, rule)),
-    services: targets.flatMap((target) => (isProblem(target) ? [] : target.service)),
+    services: targets.flatMap((target) => (isConditionProblem(target) ? [] : target.service)),
     unsupported,
-    referenceProblem: targets.find(isProblem) ?? extension,
+    referenceProblem: targets.find(isConditionProblem) ?? extension,
   }
 }
 
-function findUnsupported(spec: RouteRule): Problem | undefined {
+function findUnsupported(spec: HttpRouteRule): ConditionProblem | undefined {
   const problem = (reason: string, what: string) => ({ reason, message: `${what} is not supported` })
   const filter = spec.filters?.find(({ type }) => !FILTERS.includes(type))
   if (filter) return problem('IncompatibleFilters', `The filter ${filter.type}`)
@@ -74,11 +78,11 @@ function parseTimeout(duration = ''): number {
   return parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 0), 0) || Infinity
 }
 
-function isSupportedMatch({ path, headers = [], queryParams = [] }: RouteMatch): boolean {
+function isSupportedMatch({ path, headers = [], queryParams = [] }: HttpRouteMatch): boolean {
   return [path, ...headers, ...queryParams].every(({ type }) => type === 'Exact' || type === 'PathPrefix')
 }
 
-function toMatch({ path, method, headers = [], queryParams = [] }: RouteMatch, rule: Rule): Match {
+function toMatch({ path, method, headers = [], queryParams = [] }: HttpRouteMatch, rule: RoutingRule): RouteMatcher {
   const isExact = path.type === 'Exact'
   return {
     isExact,
@@ -90,6 +94,6 @@ function toMatch({ path, method, headers = [], queryParams = [] }: RouteMatch, r
   }
 }
 
-function isFirstOfName({ name }: NamedValue, index: number, all: readonly NamedValue[]): boolean {
+function isFirstOfName({ name }: NameValuePair, index: number, all: readonly NameValuePair[]): boolean {
   return all.findIndex((each) => each.name === name) === index
 }

@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type ControllerStatus, GATEWAY_GROUP } from '../kubernetes/gateway-api.ts'
-import type { Condition, KubeObject } from '../kubernetes/objects.ts'
-import type { Write } from '../kubernetes/writer.ts'
-import type { Round } from './round.ts'
+import { type ControllerStatusEntry, GATEWAY_API_GROUP } from '../kubernetes/gateway-api.ts'
+import type { KubeObject, KubeStatusCondition } from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { ReconcileInput } from './round.ts'
 
 /** Conditions of these types are removed when they no longer apply. All other types belong to someone else. */
 const OWN_TYPES = new Set([
@@ -16,32 +16,32 @@ const OWN_TYPES = new Set([
 ])
 
 /** Why something is invalid: a reason that the Gateway API defines, and a readable message. */
-export interface Problem {
+export interface ConditionProblem {
   readonly reason: string
   readonly message: string
 }
 
-export function isProblem(value: object | undefined): value is Problem {
+export function isConditionProblem(value: object | undefined): value is ConditionProblem {
   return value !== undefined && 'reason' in value
 }
 
 /** A condition that is true unless there is a problem. */
-export function condition(type: string, problem: Problem | undefined): Condition {
+export function buildStatusCondition(type: string, problem: ConditionProblem | undefined): KubeStatusCondition {
   return problem ? { type, status: 'False', ...problem } : { type, status: 'True', reason: type, message: '' }
 }
 
 /** A condition that exists only while there is a problem, such as `Conflicted`. */
-export function warning(type: string, problem: Problem | undefined): Condition[] {
+export function buildWarningCondition(type: string, problem: ConditionProblem | undefined): KubeStatusCondition[] {
   return problem ? [{ type, status: 'True', ...problem }] : []
 }
 
 /** Updates the present conditions, keeping their order. `lastTransitionTime` moves only when a status flips. */
-export function mergeConditions(
-  input: Round,
+export function mergeStatusConditions(
+  input: ReconcileInput,
   object: KubeObject,
-  desired: readonly Condition[],
-  present: readonly Condition[] = [],
-): Condition[] {
+  desired: readonly KubeStatusCondition[],
+  present: readonly KubeStatusCondition[] = [],
+): KubeStatusCondition[] {
   const kept = present.filter(({ type }) => !OWN_TYPES.has(type) || desired.some((each) => each.type === type))
   const merged = new Map(kept.map((each) => [each.type, each]))
   for (const { type, status, reason, message } of desired) {
@@ -54,37 +54,39 @@ export function mergeConditions(
 }
 
 /** Updates our entries in `parents` or `ancestors`. Other controllers' entries keep their content and position. */
-export function mergeEntries(
-  input: Round,
+export function mergeControllerStatuses(
+  input: ReconcileInput,
   object: KubeObject,
-  desired: readonly Omit<ControllerStatus, 'controllerName'>[],
-  present: readonly ControllerStatus[] = [],
-): ControllerStatus[] {
+  desired: readonly Omit<ControllerStatusEntry, 'controllerName'>[],
+  present: readonly ControllerStatusEntry[] = [],
+): ControllerStatusEntry[] {
   const { controllerName } = input.settings
   const remaining = new Map(desired.map((entry) => [getReferenceKey(entry), entry]))
-  const take = (key: string, old?: ControllerStatus): ControllerStatus[] => {
+  const take = (key: string, old?: ControllerStatusEntry): ControllerStatusEntry[] => {
     const entry = remaining.get(key)
     if (entry === undefined) return []
     remaining.delete(key)
-    return [{ controllerName, ...entry, conditions: mergeConditions(input, object, entry.conditions, old?.conditions) }]
+    return [
+      { controllerName, ...entry, conditions: mergeStatusConditions(input, object, entry.conditions, old?.conditions) },
+    ]
   }
   const kept = present.flatMap((old) => (old.controllerName === controllerName ? take(getReferenceKey(old), old) : old))
   return [...kept, ...[...remaining.keys()].flatMap((key) => take(key))]
 }
 
-function getReferenceKey({ parentRef, ancestorRef }: Omit<ControllerStatus, 'controllerName'>): string {
+function getReferenceKey({ parentRef, ancestorRef }: Omit<ControllerStatusEntry, 'controllerName'>): string {
   const { namespace, name, sectionName, port } = parentRef ?? ancestorRef ?? {}
   return JSON.stringify([namespace, name, sectionName, port])
 }
 
 /** The write that sets these lists of an object's status. None if they are already equal. */
-export function writeStatus(
+export function planStatusWrite(
   plural: string,
   object: KubeObject & { readonly status?: Readonly<Record<string, unknown>> },
   status: Readonly<Record<string, readonly unknown[]>>,
-): Write[] {
+): KubeWriteRequest[] {
   if (Object.entries(status).every(([key, list]) => isDeepStrictEqual(object.status?.[key] ?? [], list))) return []
   const { namespace, name, uid, resourceVersion } = object.metadata
-  const path = `/apis/${GATEWAY_GROUP}/v1${namespace ? `/namespaces/${namespace}` : ''}/${plural}/${name}/status`
+  const path = `/apis/${GATEWAY_API_GROUP}/v1${namespace ? `/namespaces/${namespace}` : ''}/${plural}/${name}/status`
   return [{ id: uid, method: 'PATCH', path, body: { metadata: { resourceVersion }, status } }]
 }

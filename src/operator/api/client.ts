@@ -3,16 +3,27 @@ import { Agent as HttpsAgent } from 'node:https'
 import { isIP } from 'node:net'
 import type { Readable } from 'node:stream'
 import { z } from 'zod'
-import { Problem } from '../../admin-api/common.ts'
+import { ApiErrorBody } from '../../admin-api/common.ts'
 import { parseJson } from '../../base/json.ts'
-import { readWhole, sendHttp, type TransportError, type TransportRequest } from '../../base/net/http-transport.ts'
-import type { Credentials } from '../../client/credentials.ts'
+import {
+  type HttpTransportRequest,
+  readResponseBody,
+  sendHttpRequest,
+  type TransportError,
+} from '../../base/net/http-transport.ts'
+import type { MirrorCredentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
-import type { Endpoint } from './endpoint.ts'
-import { readEventStream, type ServerSentEvent } from './event-stream.ts'
-import { API_PATH, explainFailure, explainForeignResponse, explainProblem, Unreachable } from './failure.ts'
-import type { Trust } from './trust.ts'
+import type { AdminEndpoint } from './endpoint.ts'
+import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
+import {
+  ADMIN_API_RELATIVE_PATH,
+  explainConnectionError,
+  explainNonAdminResponse,
+  toAdminApiError,
+  Unreachable,
+} from './failure.ts'
+import type { AdminTlsTrust } from './trust.ts'
 
 const RESPONSE_TIMEOUT_MS = 60_000
 /** An event stream that is idle for longer is considered dead. */
@@ -22,13 +33,13 @@ const TRANSFER_IDLE_TIMEOUT_MS = 300_000
 const MAX_BODY_BYTES = 64_000_000
 
 /** Undefined values are omitted. */
-export type Query = Readonly<Record<string, string | number | undefined>>
+export type AdminQueryParams = Readonly<Record<string, string | number | undefined>>
 
 export interface AdminRequest<Schema extends z.ZodType> {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
   /** The path segments below `admin/api/v1/`, not yet encoded. */
   readonly path: readonly string[]
-  readonly query?: Query
+  readonly query?: AdminQueryParams
   /** Sent as JSON. */
   readonly body?: unknown
   /** The schema of a successful response. */
@@ -46,7 +57,7 @@ interface SendOptions {
   readonly upload?: { readonly source: Readable; readonly size: number | undefined }
 }
 
-export interface Page<Item> {
+export interface AdminListPage<Item> {
   /** Set if the list covers only this replica of a fleet. */
   readonly replica?: string | undefined
   /** Set if the page covers the bucket of a fleet. */
@@ -56,9 +67,9 @@ export interface Page<Item> {
 }
 
 export interface AdminClientParts {
-  readonly endpoint: Endpoint
-  readonly token: Credentials
-  readonly trust: Trust
+  readonly endpoint: AdminEndpoint
+  readonly token: MirrorCredentials
+  readonly trust: AdminTlsTrust
   /** Default: direct connections. */
   readonly agent?: HttpAgent | undefined
   /** The version of this program. */
@@ -142,14 +153,16 @@ export class AdminClient {
     if ((status >= 200 && status < 300) || status === request.alsoStatus) {
       const parsed = request.schema.safeParse(body)
       if (parsed.success) return parsed.data
-      const problem = Problem.safeParse(body)
+      const problem = ApiErrorBody.safeParse(body)
       if (!problem.success) throw await this.#explainSchemaMismatch(status, body, parsed.error)
     }
     throw this.#toError(status, body)
   }
 
   /** Requests all pages of a list, one after the other. */
-  async *pages<Item>(request: AdminRequest<z.ZodType<Page<Item>>>): AsyncGenerator<Page<Item>, void, undefined> {
+  async *pages<Item>(
+    request: AdminRequest<z.ZodType<AdminListPage<Item>>>,
+  ): AsyncGenerator<AdminListPage<Item>, void, undefined> {
     const seen = new Set<string>()
     let cursor: string | undefined
     do {
@@ -179,7 +192,7 @@ export class AdminClient {
       throw this.#toError(response.statusCode ?? 0, await this.#readBody(response))
     }
     try {
-      yield* readEventStream(response)
+      yield* readServerSentEvents(response)
     } catch (error) {
       signal.throwIfAborted()
       throw new Unreachable(`the connection to ${this.name} was lost`, { cause: error })
@@ -215,7 +228,7 @@ export class AdminClient {
         ...trust.options,
         servername: isIP(endpoint.serverName) ? '' : endpoint.serverName,
       }),
-      path: `${endpoint.basePath}${API_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
+      path: `${endpoint.basePath}${ADMIN_API_RELATIVE_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
     }
     const headers = {
       host: hostHeader(endpoint),
@@ -229,7 +242,7 @@ export class AdminClient {
       ...(upload && { 'content-type': 'application/x-tar' }),
       ...(upload?.size !== undefined && { 'content-length': upload.size }),
     }
-    const request: TransportRequest = {
+    const request: HttpTransportRequest = {
       method,
       headers,
       body: upload?.source ?? content,
@@ -237,24 +250,24 @@ export class AdminClient {
       signal,
       idleTimeoutMs,
     }
-    return await sendHttp(target, request).catch((error: TransportError) => {
-      throw explainFailure(error, endpoint, trust)
+    return await sendHttpRequest(target, request).catch((error: TransportError) => {
+      throw explainConnectionError(error, endpoint, trust)
     })
   }
 
   /** The parsed body, or its text if it is not JSON. */
   async #readBody(response: IncomingMessage): Promise<unknown> {
     const { endpoint, trust } = this.#parts
-    const bytes = await readWhole(response, MAX_BODY_BYTES).catch((error: Error) => {
+    const bytes = await readResponseBody(response, MAX_BODY_BYTES).catch((error: Error) => {
       if (error instanceof RangeError) throw new CommandError(`the response from ${this.name} is too large`)
-      throw explainFailure(error, endpoint, trust)
+      throw explainConnectionError(error, endpoint, trust)
     })
     return parseJson(bytes) ?? bytes.toString()
   }
 
   #toError(status: number, body: unknown): CommandError {
     const { endpoint, token } = this.#parts
-    const { success, data } = Problem.safeParse(body)
+    const { success, data } = ApiErrorBody.safeParse(body)
     if (status === 401) {
       const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
       // The mirror explains a JWT itself. Its advice on other tokens is for callers without this command.
@@ -265,14 +278,14 @@ export class AdminClient {
     // The port for clients allows only GET and HEAD.
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
     return success && !isElsewhere
-      ? explainProblem(endpoint, status, data)
-      : explainForeignResponse(endpoint, status, body)
+      ? toAdminApiError(endpoint, status, data)
+      : explainNonAdminResponse(endpoint, status, body)
   }
 
   /** A successful response that does not match its schema, usually from another version. */
   async #explainSchemaMismatch(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
     const { endpoint, version } = this.#parts
-    if (typeof body !== 'object') return explainForeignResponse(endpoint, status, body)
+    if (typeof body !== 'object') return explainNonAdminResponse(endpoint, status, body)
     const schema = z.object({ info: z.object({ version: z.string() }) })
     const mirrorVersion = await this.request({ path: ['openapi.json'], schema })
       .then(({ info }) => info.version)
@@ -287,12 +300,12 @@ export class AdminClient {
   }
 }
 
-function formatQuery(query: Query): string {
+function formatQuery(query: AdminQueryParams): string {
   const parameters = new URLSearchParams()
   for (const [key, value] of Object.entries(query)) if (value !== undefined) parameters.set(key, String(value))
   return parameters.size === 0 ? '' : `?${parameters}`
 }
 
-function hostHeader({ name, target }: Endpoint): string {
+function hostHeader({ name, target }: AdminEndpoint): string {
   return 'socketPath' in target ? 'localhost' : new URL(name).host
 }

@@ -1,11 +1,11 @@
 import { isIP } from 'node:net'
-import { bareHostname } from '../../base/net/authority.ts'
-import { isLocalName } from '../../base/net/loopback.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { localAddress } from '../../config/address-kinds.ts'
+import { getUnbracketedHostname } from '../../base/net/authority.ts'
+import { isLocalhostName } from '../../base/net/loopback.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { toLocalConnectAddress } from '../../config/address-kinds.ts'
 import type { Config } from '../../config/schema.ts'
 
-export interface Endpoint {
+export interface AdminEndpoint {
   /** For messages: `https://localhost:8444/`, `unix:/run/terramirror/admin.sock`. */
   readonly name: string
   readonly isSecure: boolean
@@ -24,24 +24,24 @@ export interface Endpoint {
  * Parses `--server`: `https://HOST:PORT/`, `unix:PATH`, or `http://` for this machine only.
  * @throws CommandError (usage)
  */
-export function parseEndpoint(text: string): Endpoint {
+export function parseAdminEndpoint(text: string): AdminEndpoint {
   if (text.startsWith('unix:')) return socketEndpoint(text.slice('unix:'.length).replace(/^\/\/(?=\/)/, ''), false)
   const url = URL.parse(text)
   if (url === null || !/^https?:$/.test(url.protocol) || url.search !== '' || url.hash !== '') {
-    throw wrongUse('--server: expected https://HOST:PORT/ or unix:PATH')
+    throw usageError('--server: expected https://HOST:PORT/ or unix:PATH')
   }
   if (url.username !== '' || url.password !== '') {
-    throw wrongUse('--server: remove the user and password, and pass the token with --token-file FILE')
+    throw usageError('--server: remove the user and password, and pass the token with --token-file FILE')
   }
   const isSecure = url.protocol === 'https:'
-  const host = bareHostname(url)
-  if (!isSecure && !isLocalName(host)) {
-    throw wrongUse('--server: the token would be sent unencrypted over plain http; give an https URL')
+  const host = getUnbracketedHostname(url)
+  if (!isSecure && !isLocalhostName(host)) {
+    throw usageError('--server: the token would be sent unencrypted over plain http; give an https URL')
   }
   const basePath = url.pathname.replace(/\/?(admin\/api\/v1\/?)?$/, '/')
   const port = url.port === '' ? (isSecure ? 443 : 80) : Number(url.port)
   const name = new URL(basePath, url).href
-  const isOurs = isLocalName(host)
+  const isOurs = isLocalhostName(host)
   return { name, isSecure, target: { host, port }, serverName: host, basePath, isOurs, isConfigured: false }
 }
 
@@ -49,7 +49,7 @@ export function parseEndpoint(text: string): Endpoint {
  * The endpoint of the mirror that serves this configuration on this machine.
  * @throws CommandError if the admin API is off or has no fixed port
  */
-export function configuredEndpoint({ admin, listen }: Pick<Config, 'admin' | 'listen'>): Endpoint {
+export function getConfiguredAdminEndpoint({ admin, listen }: Pick<Config, 'admin' | 'listen'>): AdminEndpoint {
   if (admin === 'off')
     throw new CommandError('this mirror has no admin API (admin: off); pass --server URL to use another mirror')
   if ('socket' in admin.listen) return socketEndpoint(admin.listen.socket, true)
@@ -57,9 +57,9 @@ export function configuredEndpoint({ admin, listen }: Pick<Config, 'admin' | 'li
   if (port === 0) {
     throw new CommandError('the admin API is configured to use any free port (0); give --server URL')
   }
-  const host = localAddress(configured)
+  const host = toLocalConnectAddress(configured)
   const isSecure = listen.tls !== 'off'
-  const shown = isLocalName(host) ? 'localhost' : isIP(host) === 6 ? `[${host}]` : host
+  const shown = isLocalhostName(host) ? 'localhost' : isIP(host) === 6 ? `[${host}]` : host
   return {
     name: `${isSecure ? 'https' : 'http'}://${shown}:${port}/`,
     isSecure,
@@ -72,8 +72,8 @@ export function configuredEndpoint({ admin, listen }: Pick<Config, 'admin' | 'li
   }
 }
 
-function socketEndpoint(path: string, isConfigured: boolean): Endpoint {
-  if (path === '') throw wrongUse('--server: expected the path of a socket after unix:')
+function socketEndpoint(path: string, isConfigured: boolean): AdminEndpoint {
+  if (path === '') throw usageError('--server: expected the path of a socket after unix:')
   const socket = { isSecure: false, target: { socketPath: path }, serverName: 'localhost', basePath: '/' }
   return { name: `unix:${path}`, ...socket, isOurs: true, isConfigured }
 }

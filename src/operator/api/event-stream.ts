@@ -13,7 +13,7 @@ const MAX_MESSAGE_CHARACTERS = 4_000_000
  * Reads `text/event-stream`, dropping comments and unfinished messages. Ending the loop destroys the stream.
  * @throws Error if a message is too long, or any error of the stream
  */
-export async function* readEventStream(stream: Readable): AsyncGenerator<ServerSentEvent, void, undefined> {
+export async function* readServerSentEvents(stream: Readable): AsyncGenerator<ServerSentEvent, void, undefined> {
   const events: ServerSentEvent[] = []
   let isTooLong = false
   const parser = createParser({

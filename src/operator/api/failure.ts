@@ -1,11 +1,11 @@
-import type { Problem } from '../../admin-api/common.ts'
+import type { ApiErrorBody } from '../../admin-api/common.ts'
 import type { TransportError } from '../../base/net/http-transport.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import type { Endpoint } from './endpoint.ts'
-import type { Trust } from './trust.ts'
+import type { AdminEndpoint } from './endpoint.ts'
+import type { AdminTlsTrust } from './trust.ts'
 
 /** Relative to the endpoint. */
-export const API_PATH = 'admin/api/v1/'
+export const ADMIN_API_RELATIVE_PATH = 'admin/api/v1/'
 
 /** The messages with which older releases reject a missing feature as invalid input. */
 const OLD_SYMPTOMS = {
@@ -22,9 +22,9 @@ export class Unreachable extends CommandError {
 export class Refusal extends CommandError {
   override readonly name = 'Refusal'
   readonly status: number
-  readonly problem: Problem
+  readonly problem: ApiErrorBody
 
-  constructor(status: number, problem: Problem) {
+  constructor(status: number, problem: ApiErrorBody) {
     const lines = [problem.error, ...(problem.problems ?? []).filter((line) => !problem.error.includes(line))]
     const [first = '', ...more] = lines
     const reference = `${first} (${problem.code}, request ${problem.request_id})`
@@ -52,7 +52,7 @@ export class TooOld extends CommandError {
 }
 
 /** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
-export function explainProblem({ name }: Endpoint, status: number, problem: Problem): Refusal | TooOld {
+export function toAdminApiError({ name }: AdminEndpoint, status: number, problem: ApiErrorBody): Refusal | TooOld {
   const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
   for (const [feature, symptom] of Object.entries(OLD_SYMPTOMS)) if (symptom.test(problem.error)) unknown.push(feature)
   return unknown.length > 0 ? new TooOld(name, unknown) : new Refusal(status, problem)
@@ -68,7 +68,11 @@ const RAISE_LIMIT =
   'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
 
 /** Describes a failed connection, with the address and what to do. */
-export function explainFailure(error: TransportError, endpoint: Endpoint, { trusted }: Trust): CommandError {
+export function explainConnectionError(
+  error: TransportError,
+  endpoint: AdminEndpoint,
+  { trusted }: AdminTlsTrust,
+): CommandError {
   const { code = '', message, sentBytes = 0 } = error
   const { name } = endpoint
   // A proxy that closes the connection right after its 413 often keeps that response from arriving.
@@ -84,7 +88,7 @@ export function explainFailure(error: TransportError, endpoint: Endpoint, { trus
   return new Unreachable(`${name} cannot be reached: ${code || message}`, { cause: error })
 }
 
-function findReason(code: string, { name, isSecure, target }: Endpoint): string | undefined {
+function findReason(code: string, { name, isSecure, target }: AdminEndpoint): string | undefined {
   const isSocket = 'socketPath' in target
   if (code === 'ECONNREFUSED') return `nothing listens at ${name}; ${NOT_LISTENING}`
   if (code === 'ENOENT' && isSocket) return `there is no socket at ${name}; ${NOT_LISTENING}`
@@ -117,7 +121,7 @@ function explainCertificate(code: string, message: string, name: string, trusted
 }
 
 /** Explains a response that did not come from the admin API. */
-export function explainForeignResponse({ name }: Endpoint, status: number, body: unknown): CommandError {
+export function explainNonAdminResponse({ name }: AdminEndpoint, status: number, body: unknown): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
   }
@@ -131,7 +135,7 @@ export function explainForeignResponse({ name }: Endpoint, status: number, body:
       `${name} is not the admin API of a mirror: it returned status ${status} with an unexpected body`,
     )
   }
-  if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${API_PATH}`)) {
+  if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${ADMIN_API_RELATIVE_PATH}`)) {
     return new TooOld(name)
   }
   return new CommandError(

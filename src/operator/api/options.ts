@@ -1,24 +1,24 @@
 import type { Agent } from 'node:http'
 import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
-import { createAgent, selectProxy, sendHttp } from '../../base/net/http-transport.ts'
+import { createHttpAgent, selectProxy, sendHttpRequest } from '../../base/net/http-transport.ts'
 import { ensureMainLocalMirror } from '../../client/built-in-mirror/local-mirror.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
-import { note, withWaitNotice } from '../../command-line/terminal/output.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
+import { printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import { AdminClient } from './client.ts'
-import type { Endpoint } from './endpoint.ts'
-import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
-import { API_PATH } from './failure.ts'
-import { findSignIn } from './sign-in.ts'
-import { findToken, type TokenOptions } from './token.ts'
-import type { Trust } from './trust.ts'
-import { findTrust } from './trust.ts'
+import type { AdminEndpoint } from './endpoint.ts'
+import { getConfiguredAdminEndpoint, parseAdminEndpoint } from './endpoint.ts'
+import { ADMIN_API_RELATIVE_PATH } from './failure.ts'
+import { findAdminSignInCredentials } from './sign-in.ts'
+import { type AdminTokenOptions, findAdminToken } from './token.ts'
+import type { AdminTlsTrust } from './trust.ts'
+import { loadAdminTlsTrust } from './trust.ts'
 
 const PROBE_TIMEOUT_MS = 5_000
 
-export interface AdminOptions extends ConfigOptions, TokenOptions {
+export interface AdminCommandOptions extends ConfigFileOptions, AdminTokenOptions {
   readonly server?: string
   readonly local?: boolean
   readonly caFile?: string
@@ -56,35 +56,35 @@ export function addAdminOptions(command: Command, examples: readonly string[], n
  * Creates a client for the mirror that the options name. Reads only the settings that it needs.
  * @throws CommandError, MirrorError `CONFIGURATION`
  */
-export async function openAdminClient(command: Command, options: AdminOptions): Promise<AdminClient> {
+export async function openAdminClient(command: Command, options: AdminCommandOptions): Promise<AdminClient> {
   const { server, local, token, tokenFile, caFile } = options
   if (local) {
     const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
     const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
     return new AdminClient({
       // Node.js warns about an IP address as the name of a TLS server.
-      endpoint: { ...parseEndpoint(mirror.adminUrl), serverName: 'localhost' },
+      endpoint: { ...parseAdminEndpoint(mirror.adminUrl), serverName: 'localhost' },
       token: { getToken: async () => mirror.token, source: 'the built-in mirror' },
       trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
       version: getProgramVersion(command),
     })
   }
   if (options.mirror !== undefined && server === undefined) {
-    throw wrongUse('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
+    throw usageError('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
   }
-  const given = server === undefined ? undefined : parseEndpoint(server)
+  const given = server === undefined ? undefined : parseAdminEndpoint(server)
   const hasToken = Boolean(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE])
   const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
-  const config = await loadConfigFor(options, { only }).catch((error: unknown) => {
+  const config = await loadConfigFromOptions(options, { only }).catch((error: unknown) => {
     // A file that happens to be here may belong to another program. It is needed only for the address or the token.
     const isNeeded = given === undefined || (given.isOurs && !hasToken)
     if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
-    return loadConfigFor(options, { only, skipsFile: true })
+    return loadConfigFromOptions(options, { only, skipsFile: true })
   })
-  const endpoint = given ?? configuredEndpoint(config)
-  const signIn = given && !hasToken ? await findSignIn(options, given) : undefined
-  const found = await findToken(options, config, endpoint, signIn?.credentials)
-  const trust = await findTrust(endpoint, config, caFile, signIn?.ca)
+  const endpoint = given ?? getConfiguredAdminEndpoint(config)
+  const signIn = given && !hasToken ? await findAdminSignInCredentials(options, given) : undefined
+  const found = await findAdminToken(options, config, endpoint, signIn?.credentials)
+  const trust = await loadAdminTlsTrust(endpoint, config, caFile, signIn?.ca)
   const agent = await findProxyAgent(endpoint, trust)
   return new AdminClient({ endpoint, token: found, trust, agent, version: getProgramVersion(command) })
 }
@@ -100,13 +100,13 @@ function getProgramVersion(command: Command): string {
  * An agent for the environment's proxy, as the client commands use it, or undefined for a direct connection. The proxy
  * often cannot reach the admin API's port or network, so it is probed first, without the token.
  */
-async function findProxyAgent({ name, isOurs }: Endpoint, { options }: Trust): Promise<Agent | undefined> {
+async function findProxyAgent({ name, isOurs }: AdminEndpoint, { options }: AdminTlsTrust): Promise<Agent | undefined> {
   if (isOurs) return undefined
-  const url = new URL(API_PATH, name)
+  const url = new URL(ADMIN_API_RELATIVE_PATH, name)
   try {
     if (selectProxy(url) === undefined) return undefined
-    const agent = createAgent(url, options)
-    const response = await sendHttp(url, {
+    const agent = createHttpAgent(url, options)
+    const response = await sendHttpRequest(url, {
       agent,
       connectMs: PROBE_TIMEOUT_MS,
       signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
@@ -115,7 +115,7 @@ async function findProxyAgent({ name, isOurs }: Endpoint, { options }: Trust): P
     if (response.statusCode === 401) return agent
     throw new Error(`HTTP ${response.statusCode}`)
   } catch (error) {
-    note(
+    printNotice(
       `connecting directly, because HTTPS_PROXY does not lead to the admin API (${(error as Error).message}); add ${url.hostname} to NO_PROXY`,
     )
     return undefined

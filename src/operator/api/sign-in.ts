@@ -1,18 +1,18 @@
-import { type Credentials, findCredentials, findGitHubCredentials } from '../../client/credentials.ts'
-import { findDefaultUrl } from '../../client/login/default-mirror.ts'
+import { findGitHubCredentials, findMirrorCredentials, type MirrorCredentials } from '../../client/credentials.ts'
+import { findDefaultMirrorUrl } from '../../client/login/default-mirror.ts'
 import { LoginFile } from '../../client/login/stored-login.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import type { Endpoint } from './endpoint.ts'
+import type { AdminEndpoint } from './endpoint.ts'
 
-export interface SignInOptions {
+export interface AdminSignInOptions {
   /** The URL at which clients reach the mirror. */
   readonly mirror?: string
   readonly audience?: string
 }
 
 /** The credentials that this user or job has as a client of the mirror. */
-export interface SignIn {
-  readonly credentials: Credentials | undefined
+export interface AdminSignInCredentials {
+  readonly credentials: MirrorCredentials | undefined
   /** The private CA stored with the login, as PEM. */
   readonly ca: readonly string[]
 }
@@ -23,7 +23,10 @@ export interface SignIn {
  * GitHub Actions token with its own URL as the audience.
  * @throws CommandError (usage)
  */
-export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Promise<SignIn> {
+export async function findAdminSignInCredentials(
+  options: AdminSignInOptions,
+  endpoint: AdminEndpoint,
+): Promise<AdminSignInCredentials> {
   const { env } = process
   const audience = options.audience ?? (env.TERRAMIRROR_AUDIENCE || undefined)
   const mirror = options.mirror === undefined ? findOwnMirror(endpoint) : parseBaseUrl(options.mirror, '--mirror')
@@ -33,13 +36,13 @@ export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Pr
   }
   const login = await new LoginFile(mirror).read()
   const tokenFile = env.TERRAMIRROR_TOKEN_FILE || undefined
-  return { credentials: findCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
+  return { credentials: findMirrorCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
 }
 
-function findOwnMirror({ name }: Endpoint): URL | undefined {
+function findOwnMirror({ name }: AdminEndpoint): URL | undefined {
   const { hostname } = new URL(name)
   // With logins to several mirrors on one host, the last one may not be the one that is meant.
-  const text = process.env.TERRAMIRROR_URL || (LoginFile.countForHost(hostname) > 1 ? '' : findDefaultUrl()) || ''
+  const text = process.env.TERRAMIRROR_URL || (LoginFile.countForHost(hostname) > 1 ? '' : findDefaultMirrorUrl()) || ''
   const isSameHost = URL.parse(text)?.hostname === hostname
   return isSameHost ? parseBaseUrl(text, 'TERRAMIRROR_URL') : undefined
 }

@@ -1,16 +1,16 @@
 import { join } from 'node:path'
-import { loadText } from '../../base/files/text-file.ts'
-import type { Credentials } from '../../client/credentials.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { tryReadTextFile } from '../../base/files/text-file.ts'
+import type { MirrorCredentials } from '../../client/credentials.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
-import type { Endpoint } from './endpoint.ts'
-import type { SignInOptions } from './sign-in.ts'
+import type { AdminEndpoint } from './endpoint.ts'
+import type { AdminSignInOptions } from './sign-in.ts'
 
 const SIGN_IN =
   'If your identity has an admin role, run "terramirror login URL", and add --mirror URL if the admin API has another host name or shares it with another mirror. On GitHub Actions, give the job the permission "id-token: write".'
 
-export interface TokenOptions extends SignInOptions {
+export interface AdminTokenOptions extends AdminSignInOptions {
   readonly token?: string
   readonly tokenFile?: string
 }
@@ -21,12 +21,12 @@ export interface TokenOptions extends SignInOptions {
  * `--mirror`.
  * @throws CommandError that says where it looked, and never contains a token
  */
-export async function findToken(
-  { token, tokenFile, mirror }: TokenOptions,
+export async function findAdminToken(
+  { token, tokenFile, mirror }: AdminTokenOptions,
   config: Pick<Config, 'admin' | 'stateDir'>,
-  endpoint: Endpoint,
-  signedIn: Credentials | undefined,
-): Promise<Credentials> {
+  endpoint: AdminEndpoint,
+  signedIn: MirrorCredentials | undefined,
+): Promise<MirrorCredentials> {
   if (token !== undefined) return toCredentials(token, '--token')
   if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isGenerated: false })
   const fromEnvironment = process.env[ADMIN_TOKEN_VARIABLE]
@@ -48,10 +48,10 @@ export async function findToken(
 async function readToken(
   file: string,
   { source, isGenerated }: { source: string; isGenerated: boolean },
-): Promise<Credentials> {
-  const read = await loadText(file)
+): Promise<MirrorCredentials> {
+  const read = await tryReadTextFile(file)
   if ('text' in read) return toCredentials(read.text.trim(), source)
-  if (read.errno === undefined) throw wrongUse(`${source} ${read.problem}`)
+  if (read.errno === undefined) throw usageError(`${source} ${read.problem}`)
   throw new CommandError(isGenerated ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
 }
 
@@ -65,7 +65,7 @@ function explain(errno: string, file: string): string {
   return `no token: ${file} cannot be read (${errno}); give ${others}`
 }
 
-function toCredentials(token: string, source: string): Credentials {
+function toCredentials(token: string, source: string): MirrorCredentials {
   if (/^[\x21-\x7e]+$/.test(token)) return { getToken: async () => token, source }
-  throw wrongUse(`${source}: expected a token of printable ASCII characters without spaces`)
+  throw usageError(`${source}: expected a token of printable ASCII characters without spaces`)
 }

@@ -2,16 +2,16 @@ import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
-import { listPublicRoots, readCaFile } from '../../base/net/ca-certificates.ts'
-import { readInstalledCa } from '../../base/runtime/installed-mirror.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import { readOwnCa } from '../../config/ca-files.ts'
+import { listDefaultRootCas, readCaFile } from '../../base/net/ca-certificates.ts'
+import { readInstalledMirrorCa } from '../../base/runtime/installed-mirror.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import { readMirrorPrivateCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
-import type { Endpoint } from './endpoint.ts'
+import type { AdminEndpoint } from './endpoint.ts'
 
 /** The certificates that a command accepts from the admin API. */
-export interface Trust {
+export interface AdminTlsTrust {
   /** For `https.request`. */
   readonly options: Pick<ConnectionOptions, 'ca' | 'allowPartialTrustChain' | 'checkServerIdentity'>
   /** For messages: what is trusted. */
@@ -24,16 +24,16 @@ export interface Trust {
  * configured mirror may also present exactly its `certFile`, whatever names that has.
  * @throws CommandError if `--ca-file` cannot be read or contains no certificate
  */
-export async function findTrust(
-  endpoint: Endpoint,
+export async function loadAdminTlsTrust(
+  endpoint: AdminEndpoint,
   { listen: { tls }, stateDir, dataDir }: Pick<Config, 'listen' | 'stateDir' | 'dataDir'>,
   caFile: string | undefined,
   loginCa: readonly string[] = [],
-): Promise<Trust> {
+): Promise<AdminTlsTrust> {
   const given =
     caFile === undefined
       ? []
-      : await readCaFile(caFile).catch((error: Error) => Promise.reject(wrongUse(`--ca-file: ${error.message}`)))
+      : await readCaFile(caFile).catch((error: Error) => Promise.reject(usageError(`--ca-file: ${error.message}`)))
   if (!endpoint.isSecure) return { trusted: '', options: {} }
   // The variable is meant for the clients' listener, so it only adds to what is trusted.
   const variable =
@@ -41,12 +41,16 @@ export async function findTrust(
   const extra =
     variable === undefined
       ? []
-      : await readCaFile(variable).catch((error: Error) => void note(`ignoring TERRAMIRROR_CA_FILE: ${error.message}`))
+      : await readCaFile(variable).catch(
+          (error: Error) => void printNotice(`ignoring TERRAMIRROR_CA_FILE: ${error.message}`),
+        )
   const certFile = endpoint.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined
   const ownFile = certFile ?? join(stateDir, 'tls', 'ca.pem')
-  const own = await (certFile ? readFile(certFile, 'utf8') : readOwnCa({ stateDir, dataDir })).catch(() => undefined)
+  const own = await (certFile ? readFile(certFile, 'utf8') : readMirrorPrivateCa({ stateDir, dataDir })).catch(
+    () => undefined,
+  )
   const isKnown = caFile !== undefined || (endpoint.isConfigured && own !== undefined)
-  const installed = isKnown ? undefined : readInstalledCa(URL.parse(endpoint.name)?.hostname ?? '')
+  const installed = isKnown ? undefined : readInstalledMirrorCa(URL.parse(endpoint.name)?.hostname ?? '')
   const trusted = [
     ...(own === undefined ? [] : [ownFile]),
     ...(caFile === undefined ? [] : [caFile]),
@@ -58,14 +62,14 @@ export async function findTrust(
   const ca = [
     ...[...given, ...(extra ?? [])].map(String),
     ...[own, installed].filter((pem) => pem !== undefined),
-    ...(isKnown ? [] : [...loginCa, ...listPublicRoots()]),
+    ...(isKnown ? [] : [...loginCa, ...listDefaultRootCas()]),
   ]
   const isPinned = certFile !== undefined && own !== undefined
   return { trusted, options: { ca, allowPartialTrustChain: true, ...(isPinned ? pinTo(own) : {}) } }
 }
 
 /** Accepts the server's own certificate whatever its names. Any other certificate must match the host. */
-function pinTo(chain: string): Trust['options'] {
+function pinTo(chain: string): AdminTlsTrust['options'] {
   const { raw } = new X509Certificate(chain)
   return {
     checkServerIdentity: (host: string, peer: PeerCertificate) =>

@@ -2,17 +2,17 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import {
   AUDIT_RESULTS,
   type AuditCoverage,
-  type AuditLine,
+  type AuditLogLine,
   AuditPage,
   AuditQuery,
-  abridgeVersions,
   describeAuditCoverage,
+  truncateAuditVersions,
 } from '../../admin-api/audit.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import type { Column } from '../../command-line/terminal/table.ts'
-import { parseTime } from '../../config/units.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPages } from '../pages.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { parseDuration } from '../../config/units.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { printPaginatedList } from '../pages.ts'
 
 const EXAMPLES = [
   'terramirror audit --since 7d                               the changes of the last week',
@@ -20,9 +20,9 @@ const EXAMPLES = [
   'terramirror audit --result refused --json                  denied and rejected requests',
 ]
 
-type Options = AdminOptions & Partial<Record<'who' | 'action' | 'target' | 'result' | 'since' | 'until', string>>
+type Options = AdminCommandOptions & Partial<Record<'who' | 'action' | 'target' | 'result' | 'since' | 'until', string>>
 
-const columns: readonly Column<AuditLine>[] = [
+const columns: readonly TextTableColumn<AuditLogLine>[] = [
   { title: 'WHEN', cell: ({ at }) => formatTime(at) },
   { title: 'WHO', cell: ({ who, identity }) => `${who ?? '-'}${identity ? ` (${identity})` : ''}` },
   { title: 'FROM', cell: ({ client }) => client },
@@ -36,7 +36,7 @@ const columns: readonly Column<AuditLine>[] = [
 ]
 
 /** `terramirror audit`: all entries of the audit log that match, the most recent first. */
-export function defineAudit(command: Command): void {
+export function defineAuditCommand(command: Command): void {
   command
     .option('--who <text>', 'only operators, identities, source addresses and signers that contain this text')
     .option('--action <name>', 'only actions that start with this name, such as purge, pin or import')
@@ -55,18 +55,18 @@ export function defineAudit(command: Command): void {
       return page
     })
     const pages = client.pages({ path: ['audit'], query, schema })
-    await printPages(pages, { json, all: true, columns, empty: 'no entry matches', extra })
-    if (extra.coverage && !json) for (const line of describeAuditCoverage(extra.coverage, formatTime)) note(line)
+    await printPaginatedList(pages, { json, all: true, columns, empty: 'no entry matches', extra })
+    if (extra.coverage && !json) for (const line of describeAuditCoverage(extra.coverage, formatTime)) printNotice(line)
   })
 }
 
-function formatTarget(line: AuditLine): string {
-  const versions = line.versions ? ` (${abridgeVersions(line, 3).join(', ')})` : ''
+function formatTarget(line: AuditLogLine): string {
+  const versions = line.versions ? ` (${truncateAuditVersions(line, 3).join(', ')})` : ''
   return `${line.target}${versions}${line.signer ? `, signed by ${line.signer}` : ''}`
 }
 
 function parseTimeOption(text: string): string {
-  const ago = parseTime(text)
+  const ago = parseDuration(text)
   const time = ago === undefined ? text : new Date(Math.max(0, Date.now() - ago)).toISOString()
   if (AuditQuery.shape.since.safeParse(time).success) return time
   throw new InvalidArgumentError('Expected a date (2026-12-01), a time (2026-12-01T10:00:00Z), or a time span (14d).')

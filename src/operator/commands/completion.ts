@@ -20,7 +20,7 @@ const BASH_FILES = 'complete -o default -F __terramirror_complete terramirror\n'
  * Adds `terramirror completion SHELL`, which prints a script, and the hidden `complete -- WORDS` that the script calls.
  * Before it resolves, it loads the code that `args` need and looks up cached items.
  */
-export async function addCompletion(program: Command, args: readonly string[]): Promise<void> {
+export async function addCompletionCommand(program: Command, args: readonly string[]): Promise<void> {
   const description = 'print a completion script for bash, zsh or fish'
   const [name, , ...typed] = args
   if (name !== 'completion' && name !== 'complete') {
@@ -46,6 +46,6 @@ export async function addCompletion(program: Command, args: readonly string[]): 
     get: () => ShellCompDirective.ShellCompDirectiveDefault,
     set: () => undefined,
   })
-  const { offerItems } = await import('./item-completion.ts')
-  await offerItems(program, completion, typed)
+  const { addCachedItemCompletions } = await import('./item-completion.ts')
+  await addCachedItemCompletions(program, completion, typed)
 }

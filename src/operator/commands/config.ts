@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { stringify } from 'yaml'
-import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
-import { note, printJson, printRaw } from '../../command-line/terminal/output.ts'
+import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
+import { printJson, printNotice, printRaw } from '../../command-line/terminal/output.ts'
 import { listEffectiveSettings } from '../../config/effective-settings.ts'
 
 const HELP = `
@@ -15,17 +15,17 @@ Exit codes:
 `
 
 /** `terramirror config`: validates the configuration as `serve` reads it, and prints the result. */
-export function addConfig(program: Command): void {
+export function addConfigCommand(program: Command): void {
   addConfigOptions(program.command('config'))
     .description('validate the configuration, and print it without secrets')
     .option('--json', 'print JSON instead of YAML', false)
     .option('-q, --quiet', 'print only errors and warnings', false)
     .addHelpText('after', HELP)
-    .action(async (options: ConfigOptions & { json: boolean; quiet: boolean }) => {
+    .action(async (options: ConfigFileOptions & { json: boolean; quiet: boolean }) => {
       let source = options.config ?? 'the defaults; there is no configuration file'
-      const config = await loadConfigFor(options, {
+      const config = await loadConfigFromOptions(options, {
         isForServer: true,
-        onWarning: (text) => note(`warning: ${text}`),
+        onWarning: (text) => printNotice(`warning: ${text}`),
         onFile: ({ path }) => {
           source = path
         },

@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
-import { Explanation, type Fact } from '../../admin-api/explain.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
+import { type ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
+import { usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatAuthentication } from '../authentication-text.ts'
-import { formatItem, parseItem } from '../item.ts'
-import { parseRepository } from '../repository.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { describeVerificationMethod } from '../authentication-text.ts'
+import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { parseRepositoryArgument } from '../repository.ts'
 
-interface Options extends AdminOptions {
+interface Options extends AdminCommandOptions {
   readonly policy?: string
 }
 
@@ -23,7 +23,7 @@ const EXAMPLES = [
 ]
 
 /** `terramirror explain`: why clients see what they see, with the facts behind it. Contacts no origin. */
-export function defineExplain(command: Command): void {
+export function defineExplainCommand(command: Command): void {
   command.option('--policy <name>', 'also apply this named policy')
   addAdminOptions(command.argument('<item...>', 'ADDRESS [VERSION]'), EXAMPLES, NOTES).action(
     (args: string[], options: Options) => explain(command, args, options),
@@ -31,19 +31,19 @@ export function defineExplain(command: Command): void {
 }
 
 async function explain(command: Command, args: readonly string[], options: Options): Promise<void> {
-  const query = { ...(parseRepository(args) ?? parseAddressAndVersion(args)), policy: options.policy }
+  const query = { ...(parseRepositoryArgument(args) ?? parseAddressAndVersion(args)), policy: options.policy }
   const client = await openAdminClient(command, options)
-  const explanation = await client.request({ path: ['explain'], query, schema: Explanation })
+  const explanation = await client.request({ path: ['explain'], query, schema: ExplainResult })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
 }
 
 function parseAddressAndVersion(args: readonly string[]): { address: string; version: string | undefined } {
-  const { version, ...address } = parseItem(args)
-  if ('platform' in address) throw wrongUse('a version is explained with all its platforms; leave the platform out')
-  return { address: formatItem(address), version }
+  const { version, ...address } = parseItemArgument(args)
+  if ('platform' in address) throw usageError('a version is explained with all its platforms; leave the platform out')
+  return { address: formatItemArgument(address), version }
 }
 
-function formatExplanation({ address, version, summary, findings: all }: Explanation): string {
+function formatExplanation({ address, version, summary, findings: all }: ExplainResult): string {
   const findings = mergeDuplicates(all)
   const width = Math.max(0, ...findings.map(({ about }) => about.length))
   const name = version === null ? address : `${address} ${version}`
@@ -52,7 +52,7 @@ function formatExplanation({ address, version, summary, findings: all }: Explana
 }
 
 /** Merges findings that are identical for several platforms, and shows each authentication only once. */
-function mergeDuplicates(findings: readonly Fact[]): Fact[] {
+function mergeDuplicates(findings: readonly ExplainFinding[]): ExplainFinding[] {
   const groups = Map.groupBy(findings, ({ about, part, verdict, text, code }) =>
     [part === undefined || part.kind === 'ref' ? about : part.kind, verdict, text, code].join(' '),
   )
@@ -60,7 +60,7 @@ function mergeDuplicates(findings: readonly Fact[]): Fact[] {
   return [...groups.values()].flatMap(([first, ...others]) => {
     if (first === undefined) return []
     const { authentication, ...finding } = first
-    const proof = authentication && formatAuthentication(authentication)
+    const proof = authentication && describeVerificationMethod(authentication)
     const isNew = proof !== undefined && !seen.has(proof)
     if (proof !== undefined) seen.add(proof)
     const names = [first, ...others].map(({ part }) => part?.name).join(', ')
@@ -70,7 +70,7 @@ function mergeDuplicates(findings: readonly Fact[]): Fact[] {
 }
 
 /** A status marker, the subject and the text, with the authentication and other details below. */
-function formatFinding(finding: Fact, width: number): string[] {
+function formatFinding(finding: ExplainFinding, width: number): string[] {
   const { about, verdict, text, code, upstreamUrl, at, authentication } = finding
   const isAbsent = verdict === 'missing' && code === undefined
   const mark = verdict === 'ok' ? 'ok' : isAbsent ? '- ' : '! '
@@ -78,7 +78,7 @@ function formatFinding(finding: Fact, width: number): string[] {
   const verdictText = verdict === 'ok' ? '' : `${verdict}: `
   const details = [
     ...more,
-    ...(authentication === undefined ? [] : [`authenticated ${formatAuthentication(authentication)}`]),
+    ...(authentication === undefined ? [] : [`authenticated ${describeVerificationMethod(authentication)}`]),
     ...(upstreamUrl === undefined ? [] : [upstreamUrl]),
     ...(at === undefined ? [] : [`at ${at}`]),
   ]

@@ -2,21 +2,21 @@ import { createHash } from 'node:crypto'
 import { unescape as unescapeText } from 'node:querystring'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { Statistics } from '../../admin-api/stock.ts'
-import { formatSigner } from '../../admin-api/transfer.ts'
+import { MirrorStatistics } from '../../admin-api/stock.ts'
+import { formatExportSigner } from '../../admin-api/transfer.ts'
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { withProgress } from '../../command-line/transfer-progress.ts'
-import { parseTime } from '../../config/units.ts'
-import type { AdminClient, Query } from '../api/client.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { withTransferProgress } from '../../command-line/transfer-progress.ts'
+import { parseDuration } from '../../config/units.ts'
+import type { AdminClient, AdminQueryParams } from '../api/client.ts'
 import { TooOld } from '../api/failure.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { findPrefix } from '../cached-items.ts'
-import { unpackMirrorDirectory } from '../mirror-directory.ts'
-import { openSigning, type SigningOptions, warnOfStaleSignatures } from '../transfer/export-signing.ts'
-import { openOutput, type Write } from '../transfer/output.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { resolveItemNamePrefix } from '../cached-items.ts'
+import { unpackProviderMirrorDirectory } from '../mirror-directory.ts'
+import { type ExportSigningOptions, prepareExportSigning, warnOfStaleSignatures } from '../transfer/export-signing.ts'
+import { type OutputStreamWriter, openOutputFileOrStdout } from '../transfer/output.ts'
 
 /** If the tar goes to one of these, the summary must not go to standard output. */
 const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
@@ -36,7 +36,7 @@ const EXAMPLES = [
   'terramirror export - | ssh inside terramirror import -',
 ]
 
-interface Options extends AdminOptions, SigningOptions {
+interface Options extends AdminCommandOptions, ExportSigningOptions {
   readonly layout: 'export' | 'mirror'
   readonly pins?: string
   readonly since?: string
@@ -46,7 +46,7 @@ interface Options extends AdminOptions, SigningOptions {
 }
 
 /** `terramirror export`: writes what is cached to one file for another mirror. */
-export function defineExport(command: Command): void {
+export function defineExportCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('<file>', 'the tar to write, - for standard output; with --layout mirror, a directory')
@@ -77,15 +77,18 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   // Older mirrors have no `layout` parameter, and an export does not need it.
   const layout = options.layout === 'mirror' ? 'mirror' : undefined
   const isPiped = STANDARD_OUTPUT.includes(file)
-  if (isPiped && layout) throw wrongUse('--layout mirror writes a directory: give its path')
-  if (isPiped && json) throw wrongUse('--json uses standard output, so write the tar to a file')
-  if (isPiped && process.stdout.isTTY) throw wrongUse('cannot write a tar to a terminal: name a file, or pipe it')
-  if (layout && options.signKey !== undefined) throw wrongUse('a directory cannot be signed; leave out --layout mirror')
-  const output: Write = layout ? (bytes) => unpackMirrorDirectory(file, bytes) : await openOutput(isPiped ? '-' : file)
-  const signing = await openSigning(isPiped ? '-' : file, options)
+  if (isPiped && layout) throw usageError('--layout mirror writes a directory: give its path')
+  if (isPiped && json) throw usageError('--json uses standard output, so write the tar to a file')
+  if (isPiped && process.stdout.isTTY) throw usageError('cannot write a tar to a terminal: name a file, or pipe it')
+  if (layout && options.signKey !== undefined)
+    throw usageError('a directory cannot be signed; leave out --layout mirror')
+  const output: OutputStreamWriter = layout
+    ? (bytes) => unpackProviderMirrorDirectory(file, bytes)
+    : await openOutputFileOrStdout(isPiped ? '-' : file)
+  const signing = await prepareExportSigning(isPiped ? '-' : file, options)
   const write = signing?.wrapWriter(output) ?? output
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, args, { inFleet: !replica, published: true })
+  const prefix = await resolveItemNamePrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
   const { items, bytes, sha256 } = await receive(client, { query, write, quiet, strict })
   if (!isPiped && !layout) await warnOfStaleSignatures(file, signing?.file)
@@ -94,25 +97,30 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   const summary = layout
     ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
     : `exported ${pluralize(items, 'item')}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
-  const text = signing ? `${summary}\nsigned by ${formatSigner(signing.signer)} in ${signing.file}` : summary
-  await (isPiped ? note(text) : print(`${text}\n`))
+  const text = signing ? `${summary}\nsigned by ${formatExportSigner(signing.signer)} in ${signing.file}` : summary
+  await (isPiped ? printNotice(text) : print(`${text}\n`))
 }
 
 function receive(
   client: AdminClient,
-  { query, write, quiet, strict }: { query: Query; write: Write; quiet: boolean; strict: boolean },
+  {
+    query,
+    write,
+    quiet,
+    strict,
+  }: { query: AdminQueryParams; write: OutputStreamWriter; quiet: boolean; strict: boolean },
 ): Promise<{ items: number; bytes: number; sha256: string }> {
   // A response that is not read to its end would keep the process waiting for it.
   const cancel = new AbortController()
   const hash = createHash('sha256')
   let bytes = 0
-  return withProgress(
+  return withTransferProgress(
     { what: 'exporting', quiet, ifInterrupted: 'nothing was exported' },
     async (trackProgress, signal) => {
       const { headers, body } = await download(client, query, AbortSignal.any([signal, cancel.signal]))
       const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
       const warning = headers['terramirror-warning']
-      if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
+      if (typeof warning === 'string') printNotice(unescapeText(warning).trimEnd())
       if (items === 0) throw noMatchError(query)
       if (strict) assertNoGaps(headers['terramirror-gaps'], client)
       const measured = async function* () {
@@ -132,12 +140,15 @@ function receive(
  * An older mirror has no `scope`, and exports only its own directory. On a replica, that must not be mistaken for the
  * whole fleet.
  */
-async function download(client: AdminClient, { scope, ...query }: Query, signal: AbortSignal) {
+async function download(client: AdminClient, { scope, ...query }: AdminQueryParams, signal: AbortSignal) {
   try {
     return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
   } catch (error) {
     if (!(error instanceof TooOld) || error.unknown.join() !== 'query.scope') throw error
-    if (scope === 'fleet' && (await client.request({ path: ['stats'], schema: Statistics })).replica !== undefined) {
+    if (
+      scope === 'fleet' &&
+      (await client.request({ path: ['stats'], schema: MirrorStatistics })).replica !== undefined
+    ) {
       const advice = 'upgrade it, or pass --replica to export only what this replica has'
       throw new CommandError(`the mirror at ${client.name} is too old to export its whole fleet; ${advice}`)
     }
@@ -154,7 +165,7 @@ function assertNoGaps(gaps: unknown, client: AdminClient): void {
   throw new CommandError(`no file was written, because ${reason}, or leave out --strict`)
 }
 
-function noMatchError({ prefix = '', pins, since }: Query): CommandError {
+function noMatchError({ prefix = '', pins, since }: AdminQueryParams): CommandError {
   const conditions = [
     ...(prefix === '' ? [] : [`begins with ${JSON.stringify(redactInput(String(prefix), 600))}`]),
     ...(pins === undefined ? [] : [`is in the pin set ${pins}`]),
@@ -167,7 +178,7 @@ function noMatchError({ prefix = '', pins, since }: Query): CommandError {
 
 /** Converts a date or a time span to an ISO timestamp for the API. */
 function parseSince(text: string): string {
-  const ago = parseTime(text)
+  const ago = parseDuration(text)
   const isDate = /^\d{4}-\d{2}-\d{2}(?:T|$)/.test(text)
   const time = new Date(ago === undefined ? (isDate ? text : Number.NaN) : Date.now() - ago)
   if (!Number.isNaN(time.getTime())) return time.toISOString()

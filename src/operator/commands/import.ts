@@ -2,26 +2,26 @@ import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import type { Command } from 'commander'
-import { JobOutcome } from '../../admin-api/jobs.ts'
+import { JobItemOutcome } from '../../admin-api/jobs.ts'
 import {
   type ExportSigner,
-  formatSigner,
+  formatExportSigner,
   type ImportedItem,
   ImportResult,
-  SIGNED_IMPORT_MS,
+  SIGNED_IMPORT_TIMEOUT_MS,
   type TransferGap,
 } from '../../admin-api/transfer.ts'
 import { WantedList } from '../../admin-api/wanted.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { collect, readTextFile } from '../../command-line/text-files.ts'
-import { withProgress } from '../../command-line/transfer-progress.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { collectRepeatedOption, readTextFile } from '../../command-line/text-files.ts'
+import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
 import { Refusal } from '../api/failure.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatItemResult, formatOutcomes, isBad } from '../job/progress-text.ts'
-import { packMirrorDirectory, readMirrorDirectory } from '../mirror-directory.ts'
-import { selectSignatures } from '../transfer/import-signatures.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatJobItemResult, formatOutcomeCounts, isFailedOutcome } from '../job/progress-text.ts'
+import { packProviderMirrorDirectory, scanProviderMirrorDirectory } from '../mirror-directory.ts'
+import { loadImportSignatures } from '../transfer/import-signatures.ts'
 
 const EXAMPLES = [
   'terramirror import mirror.tar',
@@ -37,7 +37,7 @@ the checksums from their origins or from an earlier import. If neither is availa
 A mirror with trustedExportKeys accepts only signed exports, and no directories.
 To resume an interrupted import, run it again.`
 
-interface Options extends AdminOptions {
+interface Options extends AdminCommandOptions {
   readonly lockFile: readonly string[]
   readonly signature?: string
   readonly quiet: boolean
@@ -45,11 +45,16 @@ interface Options extends AdminOptions {
 }
 
 /** `terramirror import`: imports another mirror's export. */
-export function defineImport(command: Command): void {
+export function defineImportCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('<file...>', 'a file from "terramirror export", - for standard input, or a directory')
-      .option('--lock-file <file>', 'a lock file to verify the archives of a directory; repeatable', collect, [])
+      .option(
+        '--lock-file <file>',
+        'a lock file to verify the archives of a directory; repeatable',
+        collectRepeatedOption,
+        [],
+      )
       .option(
         '--signature <file>',
         'a detached OpenPGP signature that the mirror must verify; default: FILE.asc or FILE.sig',
@@ -63,18 +68,18 @@ export function defineImport(command: Command): void {
 
 async function importAll(command: Command, files: readonly string[], options: Options): Promise<void> {
   if (options.signature !== undefined && files.length > 1)
-    throw wrongUse('--signature is for one export; to import several, put each signature beside its file as FILE.asc')
+    throw usageError('--signature is for one export; to import several, put each signature beside its file as FILE.asc')
   const lockFiles = await Promise.all(options.lockFile.map(readTextFile))
   const uploads = await Promise.all(files.map((file) => openUpload(file, lockFiles)))
   const client = await openAdminClient(command, options)
-  const signatures = await selectSignatures(client, files, options.signature)
+  const signatures = await loadImportSignatures(client, files, options.signature)
   const results: ImportResult[] = []
   const signers: (ExportSigner & { file: string })[] = []
   for (const upload of uploads) {
     const result = await send(client, upload, signatures.get(upload.file), options).catch((error: unknown) => {
       // The earlier files are imported, and the mirror reports their changes only once.
       for (const [index, each] of results.entries())
-        for (const line of [`${uploads[index]?.file} was imported`, ...describeChanges(each)]) note(line)
+        for (const line of [`${uploads[index]?.file} was imported`, ...describeChanges(each)]) printNotice(line)
       throw error
     })
     results.push(result)
@@ -89,7 +94,8 @@ async function importAll(command: Command, files: readonly string[], options: Op
     throw new CommandError(
       `the mirror at ${client.name} is too old to look for gaps; upgrade it, or leave out --strict`,
     )
-  if (items.some(({ outcome }) => isBad(outcome)) || (options.strict && report.gaps.length > 0)) process.exitCode = 1
+  if (items.some(({ outcome }) => isFailedOutcome(outcome)) || (options.strict && report.gaps.length > 0))
+    process.exitCode = 1
 }
 
 /** Omits the gaps of an earlier file that a later file has filled. */
@@ -102,7 +108,7 @@ async function findOpenGaps(client: AdminClient, results: readonly ImportResult[
 
 function describeSigner(signer: ExportSigner & { file: string }): string {
   const expiry = signer.keyExpired ? '; the key has expired since' : ''
-  return `${signer.file === '-' ? 'the export' : signer.file} was signed at ${signer.signedAt} by ${formatSigner(signer)}${expiry}`
+  return `${signer.file === '-' ? 'the export' : signer.file} was signed at ${signer.signedAt} by ${formatExportSigner(signer)}${expiry}`
 }
 
 function describeChanges({ changes = [], gaps = [] }: Pick<ImportResult, 'changes' | 'gaps'>): string[] {
@@ -130,8 +136,8 @@ async function openUpload(file: string, lockFiles: readonly string[]): Promise<U
     throw new CommandError(`cannot read ${file}: ${error.message}`, { cause: error })
   })
   if (stats.isDirectory()) {
-    const directory = await readMirrorDirectory(file)
-    const open = () => packMirrorDirectory(directory, lockFiles)
+    const directory = await scanProviderMirrorDirectory(file)
+    const open = () => packProviderMirrorDirectory(directory, lockFiles)
     return { file, layout: 'mirror', open, size: directory.bytes, length: undefined }
   }
   const size = stats.isFile() ? stats.size : undefined
@@ -152,8 +158,8 @@ async function send(
     query: { ...(layout === 'mirror' && { layout }), signature },
     schema: ImportResult,
   }
-  const idleTimeout = signature === undefined ? {} : { idleTimeoutMs: SIGNED_IMPORT_MS }
-  return await withProgress({ what: 'importing', quiet, ifInterrupted }, async (trackProgress, signal) => {
+  const idleTimeout = signature === undefined ? {} : { idleTimeoutMs: SIGNED_IMPORT_TIMEOUT_MS }
+  return await withTransferProgress({ what: 'importing', quiet, ifInterrupted }, async (trackProgress, signal) => {
     const watched = Readable.from(trackProgress(source, size), { objectMode: false })
     try {
       return await client.upload(request, { source: watched, size: length, signal, ...idleTimeout })
@@ -186,16 +192,19 @@ function adviseOn(problem: string): string {
 }
 
 function formatResult(items: readonly ImportedItem[], changes: readonly string[]): string {
-  const counts = Object.fromEntries(JobOutcome.options.map((outcome) => [outcome, 0])) as Record<JobOutcome, number>
+  const counts = Object.fromEntries(JobItemOutcome.options.map((outcome) => [outcome, 0])) as Record<
+    JobItemOutcome,
+    number
+  >
   for (const { outcome } of items) counts[outcome] += 1
   const groups = Map.groupBy(
-    items.filter(({ outcome, reason }) => isBad(outcome) || reason !== undefined),
+    items.filter(({ outcome, reason }) => isFailedOutcome(outcome) || reason !== undefined),
     ({ outcome, reason }) => `${outcome} ${reason}`,
   )
   // Thousands of items can fail for the same reason, such as a host that is not among the origins.
   const notes = Array.from(groups.values(), ([first, ...others]) => {
     const item = others.length === 0 ? first?.item : `${first?.item} and ${others.length} more`
-    return first === undefined ? '' : formatItemResult('import', { ...first, item: String(item) })
+    return first === undefined ? '' : formatJobItemResult('import', { ...first, item: String(item) })
   })
-  return [...notes, ...changes, formatOutcomes({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
+  return [...notes, ...changes, formatOutcomeCounts({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
 }

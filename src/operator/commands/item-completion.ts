@@ -1,10 +1,10 @@
 import type { RootCommand } from '@bomb.sh/tab'
 import type { Command } from 'commander'
-import { ModulePage, PackagePage } from '../../admin-api/stock.ts'
+import { CachedModulePage, CachedPackagePage } from '../../admin-api/stock.ts'
 import type { AdminClient } from '../api/client.ts'
-import { type AdminOptions, openAdminClient } from '../api/options.ts'
-import { findCached } from '../cached-items.ts'
-import { parseItem } from '../item.ts'
+import { type AdminCommandOptions, openAdminClient } from '../api/options.ts'
+import { fetchCachedItems } from '../cached-items.ts'
+import { parseItemArgument } from '../item.ts'
 
 /** Commands whose arguments name cached items. */
 const ITEM_COMMANDS = ['show', 'purge', 'refresh', 'explain']
@@ -12,13 +12,17 @@ const ITEM_COMMANDS = ['show', 'purge', 'refresh', 'explain']
 const TIMEOUT_MS = 2000
 
 /** Offers the cached items that match the last typed word. Without a running mirror there are none. */
-export async function offerItems(program: Command, completion: RootCommand, typed: readonly string[]): Promise<void> {
+export async function addCachedItemCompletions(
+  program: Command,
+  completion: RootCommand,
+  typed: readonly string[],
+): Promise<void> {
   const command = program.commands.find((each) => each.name() === typed[0] && ITEM_COMMANDS.includes(each.name()))
   const [argument] = completion.commands.get(typed[0] ?? '')?.arguments.values() ?? []
   if (command === undefined || argument === undefined) return
   try {
     const { operands } = command.parseOptions(typed.slice(1, -1))
-    const client = await openAdminClient(command, command.opts<AdminOptions>())
+    const client = await openAdminClient(command, command.opts<AdminCommandOptions>())
     const names =
       operands.length === 0 ? await listAddresses(client, typed.at(-1) ?? '') : await listNext(client, operands)
     argument.handler = (complete) => {
@@ -33,8 +37,8 @@ export async function offerItems(program: Command, completion: RootCommand, type
 async function listAddresses(client: AdminClient, start: string): Promise<string[]> {
   const query = { q: start, limit: 500 }
   const [packages, modules] = await Promise.all([
-    client.request({ path: ['packages'], query, schema: PackagePage, timeoutMs: TIMEOUT_MS }),
-    client.request({ path: ['modules'], query, schema: ModulePage, timeoutMs: TIMEOUT_MS }),
+    client.request({ path: ['packages'], query, schema: CachedPackagePage, timeoutMs: TIMEOUT_MS }),
+    client.request({ path: ['modules'], query, schema: CachedModulePage, timeoutMs: TIMEOUT_MS }),
   ])
   const addresses = [...packages.items, ...modules.items].map(({ item }) => item.split(' ', 1).join())
   return start === '' ? addresses : [...addresses, ...addresses.map((address) => address.replace(/^[^/]+\//, ''))]
@@ -42,8 +46,8 @@ async function listAddresses(client: AdminClient, start: string): Promise<string
 
 /** The cached versions of an address, or the platforms of a version. */
 async function listNext(client: AdminClient, operands: readonly string[]): Promise<string[]> {
-  const item = parseItem(operands)
-  const { items } = await findCached(client, item)
+  const item = parseItemArgument(operands)
+  const { items } = await fetchCachedItems(client, item)
   if (item.version === undefined) return items.map(({ version }) => version)
   return items.flatMap((each) => ('platform' in each ? each.platform : []))
 }

@@ -1,43 +1,43 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { countBad } from '../../admin-api/job-failure.ts'
-import { Job, type JobItem, JobOutcome, JobPage, JobWithItems } from '../../admin-api/jobs.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { formatFacts } from '../../command-line/terminal/facts.ts'
+import { countFailedItems } from '../../admin-api/job-failure.ts'
+import { Job, type JobItem, JobItemOutcome, JobPage, JobWithItems } from '../../admin-api/jobs.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { formatLabeledValues } from '../../command-line/terminal/facts.ts'
 import { print, printJson, printRaw } from '../../command-line/terminal/output.ts'
-import { formatBytes } from '../../command-line/terminal/progress.ts'
-import type { Column } from '../../command-line/terminal/table.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatCoverage } from '../job/coverage-text.ts'
-import { followJob } from '../job/follow.ts'
-import { formatOutcomes } from '../job/progress-text.ts'
-import { jobExitCode, printResult } from '../job/result.ts'
+import { formatByteProgress } from '../../command-line/terminal/progress.ts'
+import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatWarmCoverage } from '../job/coverage-text.ts'
+import { streamJobEvents } from '../job/follow.ts'
+import { formatOutcomeCounts } from '../job/progress-text.ts'
+import { getJobExitCode, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
-import { printPages } from '../pages.ts'
+import { printPaginatedList } from '../pages.ts'
 
-interface ListOptions extends AdminOptions {
+interface ListOptions extends AdminCommandOptions {
   readonly all: boolean
 }
 
 interface ShowOptions extends ListOptions {
-  readonly outcome?: JobOutcome
+  readonly outcome?: JobItemOutcome
 }
 
-interface WatchOptions extends AdminOptions {
+interface WatchOptions extends AdminCommandOptions {
   readonly quiet: boolean
 }
 
-const jobColumns: readonly Column<Job>[] = [
+const jobColumns: readonly TextTableColumn<Job>[] = [
   { title: 'JOB', cell: ({ id }) => id },
   { title: 'KIND', cell: ({ kind }) => kind },
   { title: 'STATE', cell: ({ state }) => state },
-  { title: 'CREATED', cell: ({ createdAt }) => formatAge(createdAt) },
+  { title: 'CREATED', cell: ({ createdAt }) => formatTimeAgo(createdAt) },
   { title: 'ITEMS', align: 'right', cell: ({ progress }) => `${progress.done}/${progress.total}` },
   { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
-  { title: 'FAILED', align: 'right', cell: (job) => String(countBad(job)) },
+  { title: 'FAILED', align: 'right', cell: (job) => String(countFailedItems(job)) },
 ]
 
-const itemColumns: readonly Column<JobItem>[] = [
+const itemColumns: readonly TextTableColumn<JobItem>[] = [
   { title: 'OUTCOME', cell: ({ outcome }) => outcome ?? '' },
   { title: 'SIZE', align: 'right', cell: ({ totalBytes, bytes }) => prettyBytes(totalBytes ?? bytes) },
   { title: 'ITEM', cell: ({ item }) => item },
@@ -45,7 +45,7 @@ const itemColumns: readonly Column<JobItem>[] = [
 ]
 
 /** `terramirror jobs`: background work. */
-export function defineJobs(command: Command): void {
+export function defineJobsCommand(command: Command): void {
   defineList(command.command('list', { isDefault: true }))
   defineShow(command.command('show'))
   defineWatch(command.command('watch'))
@@ -60,7 +60,7 @@ function defineList(command: Command): void {
     const { json, all } = options
     const client = await openAdminClient(command, options)
     const pages = client.pages({ path: ['jobs'], query: { limit: all ? 500 : 50 }, schema: JobPage })
-    await printPages(pages, { json, all, columns: jobColumns, empty: 'there are no jobs' })
+    await printPaginatedList(pages, { json, all, columns: jobColumns, empty: 'there are no jobs' })
   })
 }
 
@@ -73,7 +73,7 @@ function defineShow(command: Command): void {
         new Option(
           '--outcome <outcome>',
           'only items with this outcome; "held" means already cached, and "failed" selects every failure',
-        ).choices(JobOutcome.options),
+        ).choices(JobItemOutcome.options),
       )
       .option('--all', 'all items', false),
     ['terramirror jobs show JOB', 'terramirror jobs show JOB --outcome failed --all'],
@@ -87,22 +87,22 @@ async function show(command: Command, id: string, options: ShowOptions): Promise
   if (json && !all) return printJson(await client.request({ path: ['jobs', id], query, schema: JobWithItems }))
   if (!json) {
     const job = await client.request({ path: ['jobs', id], query: { limit: 1 }, schema: JobWithItems })
-    await print(`${formatJob(job)}${formatCoverage(job.coverage)}\n`)
+    await print(`${formatJob(job)}${formatWarmCoverage(job.coverage)}\n`)
   }
   const pages = client.pages({ path: ['jobs', id], query, schema: JobWithItems })
-  await printPages(pages, { json, all, columns: itemColumns, empty: 'it has no such items' })
+  await printPaginatedList(pages, { json, all, columns: itemColumns, empty: 'it has no such items' })
 }
 
 function formatJob(job: Job): string {
   const { id, kind, state, reason, createdAt, startedAt, finishedAt, progress } = job
-  return formatFacts([
+  return formatLabeledValues([
     ['job', `${id}, ${kind}, ${state}`],
     ['reason', reason],
     ['created', createdAt],
     ['started', startedAt],
     ['finished', finishedAt],
-    ['progress', `${progress.done} of ${progress.total} items, ${formatBytes(progress)}`],
-    ['outcomes', formatOutcomes(job)],
+    ['progress', `${progress.done} of ${progress.total} items, ${formatByteProgress(progress)}`],
+    ['outcomes', formatOutcomeCounts(job)],
   ])
 }
 
@@ -120,13 +120,13 @@ function defineWatch(command: Command): void {
     const client = await openAdminClient(command, options)
     if (!options.json) {
       const finished = await watchJob(client, id, { quiet: options.quiet, onInterrupt: 'leave' })
-      process.exitCode = await printResult(finished, options)
+      process.exitCode = await printJobResult(finished, options)
       return
     }
     const { signal } = new AbortController()
-    for await (const { event, data } of followJob(client, id, { signal, onLost: () => undefined })) {
+    for await (const { event, data } of streamJobEvents(client, id, { signal, onLost: () => undefined })) {
       await printRaw(`${JSON.stringify({ event, data })}\n`)
-      if (event === 'job') process.exitCode = jobExitCode(data)
+      if (event === 'job') process.exitCode = getJobExitCode(data)
     }
   })
 }
@@ -135,7 +135,7 @@ function defineCancel(command: Command): void {
   addAdminOptions(
     command.description('cancel a job; what it has fetched stays cached').argument('<id>', 'the job ID'),
     ['terramirror jobs cancel JOB'],
-  ).action(async (id: string, options: AdminOptions) => {
+  ).action(async (id: string, options: AdminCommandOptions) => {
     const client = await openAdminClient(command, options)
     const job = await client.request({ method: 'DELETE', path: ['jobs', id], schema: Job })
     await (options.json ? printJson(job) : print(formatJob(job)))

@@ -2,25 +2,25 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import {
   type CachedModule,
+  CachedModulePage,
   type CachedPackage,
+  CachedPackagePage,
   type CachedRepository,
-  ModulePage,
-  PackagePage,
-  RepositoryPage,
-  Statistics,
+  CachedRepositoryPage,
+  MirrorStatistics,
   type UncachedModule,
   type UncachedPackage,
 } from '../../admin-api/stock.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import type { Column } from '../../command-line/terminal/table.ts'
-import { findProgramAt } from '../../terraform/protocol/programs.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { findProgramByHost } from '../../terraform/protocol/programs.ts'
 import type { AdminClient } from '../api/client.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { pagesWithPublished, toJsonRow } from '../cached-items.ts'
-import { printPages } from '../pages.ts'
-import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { listPagesIncludingInHouse, toItemJsonRow } from '../cached-items.ts'
+import { printPaginatedList } from '../pages.ts'
+import { createFleetOption, type FleetOption, getFleetScopeParam } from './fleet-option.ts'
 
 /** The API's maximum page size. */
 const MAX_LIMIT = 500
@@ -34,7 +34,7 @@ const EXAMPLES = [
   "terramirror list --all --json | jq -r '.items[].item'    names only",
 ]
 
-interface Options extends AdminOptions, FleetOption {
+interface Options extends AdminCommandOptions, FleetOption {
   readonly modules: boolean
   readonly repositories: boolean
   readonly origin?: string
@@ -49,39 +49,39 @@ interface Options extends AdminOptions, FleetOption {
 type ListedPackage = CachedPackage | UncachedPackage
 type ListedModule = CachedModule | UncachedModule
 
-const usage: readonly Column<ListedPackage | ListedModule | CachedRepository>[] = [
+const usage: readonly TextTableColumn<ListedPackage | ListedModule | CachedRepository>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
-  { title: 'CACHED', cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatAge(cachedAt)) },
-  { title: 'LAST USED', cell: ({ lastUsedAt }) => formatAge(lastUsedAt) },
+  { title: 'CACHED', cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatTimeAgo(cachedAt)) },
+  { title: 'LAST USED', cell: ({ lastUsedAt }) => formatTimeAgo(lastUsedAt) },
   { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
   { title: 'PINS', cell: ({ pins }) => pins.join(',') },
 ]
 
-const packageColumns: readonly Column<ListedPackage>[] = [
+const packageColumns: readonly TextTableColumn<ListedPackage>[] = [
   {
     title: 'PROVIDER',
     cell: ({ origin, namespace, type }) =>
-      findProgramAt(origin) ? `${type} (program)` : `${origin}/${namespace}/${type}`,
+      findProgramByHost(origin) ? `${type} (program)` : `${origin}/${namespace}/${type}`,
   },
   { title: 'VERSION', cell: ({ version }) => version },
   { title: 'PLATFORM', cell: ({ platform }) => platform },
   ...usage,
 ]
 
-const moduleColumns: readonly Column<ListedModule>[] = [
+const moduleColumns: readonly TextTableColumn<ListedModule>[] = [
   { title: 'MODULE', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.name}/${cached.targetSystem}` },
   { title: 'VERSION', cell: ({ version }) => version },
   ...usage,
 ]
 
-const repositoryColumns: readonly Column<CachedRepository>[] = [
+const repositoryColumns: readonly TextTableColumn<CachedRepository>[] = [
   { title: 'REPOSITORY', cell: ({ item }) => item },
   { title: 'RELEASES', align: 'right', cell: ({ releaseTags }) => String(releaseTags) },
   ...usage,
 ]
 
 /** `terramirror list`: cached and in-house packages, modules or git repositories, as a table or as JSON. */
-export function defineList(command: Command): void {
+export function defineListCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('[text]', 'only names that contain this, e.g. aws or linux_arm64')
@@ -98,7 +98,7 @@ export function defineList(command: Command): void {
       .option('--limit <n>', `the maximum number of items, up to ${MAX_LIMIT}`, parseLimit, 100)
       .option('--cursor <cursor>', 'continue where a previous list ended')
       .option('--all', 'list all items, not only the first page', false)
-      .addOption(fleetOption()),
+      .addOption(createFleetOption()),
     EXAMPLES,
   ).action((text: string | undefined, options: Options) => list(command, text, options))
 }
@@ -106,10 +106,10 @@ export function defineList(command: Command): void {
 async function list(command: Command, text: string | undefined, options: Options): Promise<void> {
   const { modules, origin, namespace, type, name, limit, cursor, all, json } = options
   if (name !== undefined && !modules)
-    throw wrongUse('--name is for modules; add --modules, or use --type for providers')
+    throw usageError('--name is for modules; add --modules, or use --type for providers')
   const client = await openAdminClient(command, options)
   const query = {
-    scope: scopeOf(options),
+    scope: getFleetScopeParam(options),
     q: text,
     origin,
     namespace,
@@ -120,18 +120,24 @@ async function list(command: Command, text: string | undefined, options: Options
     limit: all ? MAX_LIMIT : limit,
   }
   if (options.repositories) {
-    const pages = client.pages({ path: ['repositories'], query, schema: RepositoryPage })
-    await printPages(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
+    const pages = client.pages({ path: ['repositories'], query, schema: CachedRepositoryPage })
+    await printPaginatedList(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
   } else if (modules) {
-    const pages = pagesWithPublished(client, { path: ['modules'], query, schema: ModulePage })
-    await printPages(pages, { json, all, columns: moduleColumns, toJson: toJsonRow, empty: 'no such module is cached' })
+    const pages = listPagesIncludingInHouse(client, { path: ['modules'], query, schema: CachedModulePage })
+    await printPaginatedList(pages, {
+      json,
+      all,
+      columns: moduleColumns,
+      toJson: toItemJsonRow,
+      empty: 'no such module is cached',
+    })
   } else {
-    const pages = pagesWithPublished(client, { path: ['packages'], query, schema: PackagePage })
-    await printPages(pages, {
+    const pages = listPagesIncludingInHouse(client, { path: ['packages'], query, schema: CachedPackagePage })
+    await printPaginatedList(pages, {
       json,
       all,
       columns: packageColumns,
-      toJson: toJsonRow,
+      toJson: toItemJsonRow,
       empty: 'no such package is cached',
     })
     if (!json) await mentionOtherKinds(client, options)
@@ -139,12 +145,12 @@ async function list(command: Command, text: string | undefined, options: Options
 }
 
 async function mentionOtherKinds(client: AdminClient, options: FleetOption): Promise<void> {
-  const query = { scope: scopeOf(options) }
+  const query = { scope: getFleetScopeParam(options) }
   // The list is complete without this hint.
-  const statistics = await client.request({ path: ['stats'], query, schema: Statistics }).catch(() => undefined)
+  const statistics = await client.request({ path: ['stats'], query, schema: MirrorStatistics }).catch(() => undefined)
   for (const kind of ['modules', 'repositories'] as const) {
     const count = (statistics?.fleet ?? statistics)?.[kind]?.count
-    if (count) note(`cached ${kind}: ${count}; --${kind} lists them`)
+    if (count) printNotice(`cached ${kind}: ${count}; --${kind} lists them`)
   }
 }
 

@@ -1,16 +1,16 @@
 import type { Command } from 'commander'
-import { OriginList, type OriginState } from '../../admin-api/stock.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import type { Column } from '../../command-line/terminal/table.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPages } from '../pages.ts'
+import { type OriginState, OriginStateList } from '../../admin-api/stock.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { printPaginatedList } from '../pages.ts'
 
 const EXAMPLES = ['terramirror origins', 'terramirror origins --json']
 
-const columns: readonly Column<OriginState>[] = [
+const columns: readonly TextTableColumn<OriginState>[] = [
   { title: 'ORIGIN', cell: ({ host }) => host },
   { title: 'HEALTH', cell: formatHealth },
-  { title: 'LAST RESPONSE', cell: ({ lastAnswerAt }) => formatAge(lastAnswerAt) },
+  { title: 'LAST RESPONSE', cell: ({ lastAnswerAt }) => formatTimeAgo(lastAnswerAt) },
   { title: 'SIGNATURES', cell: ({ signatures }) => signatures },
   { title: 'PACKAGES', align: 'right', cell: ({ packages }) => String(packages) },
   { title: 'MODULES', align: 'right', cell: ({ modules }) => String(modules) },
@@ -18,12 +18,12 @@ const columns: readonly Column<OriginState>[] = [
 ]
 
 /** `terramirror origins`: the health of the origin registries. */
-export function defineOrigins(command: Command): void {
-  addAdminOptions(command, EXAMPLES).action(async (options: AdminOptions) => {
+export function defineOriginsCommand(command: Command): void {
+  addAdminOptions(command, EXAMPLES).action(async (options: AdminCommandOptions) => {
     const { json } = options
     const client = await openAdminClient(command, options)
-    const pages = client.pages({ path: ['origins'], schema: OriginList })
-    await printPages(pages, { json, all: true, columns, empty: 'no origin is configured' })
+    const pages = client.pages({ path: ['origins'], schema: OriginStateList })
+    await printPaginatedList(pages, { json, all: true, columns, empty: 'no origin is configured' })
   })
 }
 
@@ -34,9 +34,9 @@ function formatHealth({ health, retryAt }: OriginState): string {
     failing: 'failing',
     backingOff: 'paused after failures',
   }
-  return retryAt === null ? names[health] : `${names[health]}, next attempt ${formatAge(retryAt)}`
+  return retryAt === null ? names[health] : `${names[health]}, next attempt ${formatTimeAgo(retryAt)}`
 }
 
 function formatError({ lastError }: OriginState): string {
-  return lastError === null ? '' : `${formatAge(lastError.at)}: ${lastError.error} (${lastError.code})`
+  return lastError === null ? '' : `${formatTimeAgo(lastError.at)}: ${lastError.error} (${lastError.code})`
 }

@@ -1,19 +1,19 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { z } from 'zod'
-import { PinPage, PinSet } from '../../admin-api/changes.ts'
+import { PinSet, PinSetPage } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { formatFacts } from '../../command-line/terminal/facts.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { collect, readTextFile } from '../../command-line/text-files.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatItem, parseItem } from '../item.ts'
-import { printPages } from '../pages.ts'
-import { parseWholeRepository } from '../repository.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { formatLabeledValues } from '../../command-line/terminal/facts.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { collectRepeatedOption, readTextFile } from '../../command-line/text-files.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { printPaginatedList } from '../pages.ts'
+import { parseRepositoryWithoutRef } from '../repository.ts'
 
-interface SetOptions extends AdminOptions {
+interface SetOptions extends AdminCommandOptions {
   readonly lockFile: readonly string[]
   readonly job: readonly string[]
 }
@@ -24,12 +24,12 @@ const columns = [
   { title: 'SIZE', align: 'right' as const, cell: ({ bytes }: PinSet) => prettyBytes(bytes) },
   {
     title: 'UPDATED',
-    cell: ({ updatedAt, incomplete }: PinSet) => formatAge(updatedAt) + (incomplete ? ', incomplete' : ''),
+    cell: ({ updatedAt, incomplete }: PinSet) => formatTimeAgo(updatedAt) + (incomplete ? ', incomplete' : ''),
   },
 ]
 
 /** `terramirror pin`: named sets of items that are protected from eviction and purge. */
-export function definePin(command: Command): void {
+export function definePinCommand(command: Command): void {
   defineSet(command.command('set'))
   defineShow(command.command('show'))
   defineList(command.command('list', { isDefault: true }))
@@ -45,8 +45,8 @@ function defineSet(command: Command): void {
         '[item...]',
         "'ADDRESS [VERSION [PLATFORM]]', in quotes; also covers matching items that are cached later",
       )
-      .option('--lock-file <file>', 'everything in a lock file; repeatable', collect, [])
-      .option('--job <id>', 'everything that a job fetched or found; repeatable', collect, []),
+      .option('--lock-file <file>', 'everything in a lock file; repeatable', collectRepeatedOption, [])
+      .option('--job <id>', 'everything that a job fetched or found; repeatable', collectRepeatedOption, []),
     [
       'terramirror pin set prod --lock-file infra/.terraform.lock.hcl',
       "terramirror pin set base 'hashicorp/aws 5.100.0' hashicorp/random",
@@ -60,29 +60,29 @@ async function setPins(
   { name, items, options }: { name: string; items: readonly string[]; options: SetOptions },
 ): Promise<void> {
   const { lockFile, job: jobs, json } = options
-  if (items.length + lockFile.length + jobs.length === 0) throw wrongUse('name the items to pin')
+  if (items.length + lockFile.length + jobs.length === 0) throw usageError('name the items to pin')
   const lockFiles = await Promise.all(lockFile.map(readTextFile))
   const body = {
-    items: items.map((item) => parseWholeRepository([item]) ?? formatItem(parseItem([item]))),
+    items: items.map((item) => parseRepositoryWithoutRef([item]) ?? formatItemArgument(parseItemArgument([item]))),
     lockFiles,
     jobs,
   }
   const client = await openAdminClient(command, options)
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
-  noteIncomplete(set)
-  if (set.held === 0) note('none of these items is cached yet; they are protected once they are cached')
+  warnIfPinSetIncomplete(set)
+  if (set.held === 0) printNotice('none of these items is cached yet; they are protected once they are cached')
 }
 
 function defineShow(command: Command): void {
   addAdminOptions(command.description('show what is in a set').argument('<name>', 'the name of the set'), [
     'terramirror pin show prod',
-  ]).action(async (name: string, options: AdminOptions) => {
+  ]).action(async (name: string, options: AdminCommandOptions) => {
     const client = await openAdminClient(command, options)
     const set = await client.request({ path: ['pins', name], schema: PinSet })
-    const facts = formatFacts([
+    const facts = formatLabeledValues([
       ['name', set.name],
-      ['updated', `${set.updatedAt} (${formatAge(set.updatedAt)})`],
+      ['updated', `${set.updatedAt} (${formatTimeAgo(set.updatedAt)})`],
       ['includes', describe(set)],
       ['incomplete', set.incomplete],
       ['items', set.items],
@@ -94,11 +94,11 @@ function defineShow(command: Command): void {
 
 function defineList(command: Command): void {
   addAdminOptions(command.description('list the sets'), ['terramirror pin list']).action(
-    async (options: AdminOptions) => {
+    async (options: AdminCommandOptions) => {
       const client = await openAdminClient(command, options)
-      const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinPage })
+      const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinSetPage })
       const { json } = options
-      await printPages(pages, { json, all: true, columns, empty: 'nothing is pinned' })
+      await printPaginatedList(pages, { json, all: true, columns, empty: 'nothing is pinned' })
     },
   )
 }
@@ -107,19 +107,19 @@ function defineDelete(command: Command): void {
   addAdminOptions(
     command.description('delete a set; its items may then be evicted').argument('<name>', 'the name of the set'),
     ['terramirror pin delete prod'],
-  ).action(async (name: string, options: AdminOptions) => {
+  ).action(async (name: string, options: AdminCommandOptions) => {
     const client = await openAdminClient(command, options)
     await client.request({ method: 'DELETE', path: ['pins', name], schema: z.unknown() })
     if (options.json) return printJson({ deleted: name })
-    note(`${name} is deleted; its items may be evicted now`)
+    printNotice(`${name} is deleted; its items may be evicted now`)
   })
 }
 
 /** An incomplete set had items added, but none removed. */
-export function noteIncomplete({ name, incomplete, refs }: PinSet): void {
+export function warnIfPinSetIncomplete({ name, incomplete, refs }: PinSet): void {
   if (incomplete === undefined) return
   const branches = refs === undefined ? '' : ' If an item failed, its git refs keep their earlier commits.'
-  note(
+  printNotice(
     `the pin set ${name} is incomplete, because ${incomplete}. Items were only added, and nothing was removed.${branches}`,
   )
 }

@@ -1,34 +1,38 @@
 import type { Command } from 'commander'
-import { type HiddenItem, HiddenPage } from '../../admin-api/policy.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import type { Column } from '../../command-line/terminal/table.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPages } from '../pages.ts'
+import { type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/policy.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { printPaginatedList } from '../pages.ts'
 
 const EXAMPLES = [
   'terramirror policy                       the global policy',
   'terramirror policy payments --days 30    a named policy, together with the global policy',
 ]
 
-const columns: readonly Column<HiddenItem>[] = [
+const columns: readonly TextTableColumn<PolicyHiddenItem>[] = [
   { title: 'ITEM', cell: ({ item }) => item },
-  { title: 'LAST REQUESTED', cell: ({ lastRequestedAt }) => formatAge(lastRequestedAt) },
+  { title: 'LAST REQUESTED', cell: ({ lastRequestedAt }) => formatTimeAgo(lastRequestedAt) },
   { title: 'STATE', cell: ({ enforced }) => (enforced ? 'hidden' : 'would be hidden') },
   { title: 'REASON', cell: ({ reasons }) => reasons.join('; ') },
 ]
 
 /** `terramirror policy`: the recently requested items that a policy hides, or would hide. */
-export function definePolicy(command: Command): void {
+export function definePolicyCommand(command: Command): void {
   command
     .argument('[name]', 'the name of a policy under "policies"')
     .option('--days <number>', 'how far to look back', '7')
   addAdminOptions(command, EXAMPLES).action(
-    async (policy: string | undefined, options: AdminOptions & { days: string }) => {
+    async (policy: string | undefined, options: AdminCommandOptions & { days: string }) => {
       const { json, days } = options
       const client = await openAdminClient(command, options)
-      const pages = client.pages({ path: ['policy'], query: { policy, days, limit: 500 }, schema: HiddenPage })
+      const pages = client.pages({
+        path: ['policy'],
+        query: { policy, days, limit: 500 },
+        schema: PolicyHiddenItemPage,
+      })
       const empty = `the policy hides nothing that clients requested in the last ${days} days`
-      await printPages(pages, { json, all: true, columns, empty })
+      await printPaginatedList(pages, { json, all: true, columns, empty })
     },
   )
 }

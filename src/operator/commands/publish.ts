@@ -3,19 +3,19 @@ import { createGzip } from 'node:zlib'
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PublishResult } from '../../admin-api/publish.ts'
-import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
+import { CommandError, parseOrThrowUsageError, usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
-import { printable } from '../../command-line/terminal/printable.ts'
-import { collect } from '../../command-line/text-files.ts'
-import { withProgress } from '../../command-line/transfer-progress.ts'
-import { assertItemVersion, parseFullAddress } from '../../terraform/protocol/item-address.ts'
-import type { AdminClient, Query } from '../api/client.ts'
+import { sanitizeForTerminal } from '../../command-line/terminal/printable.ts'
+import { collectRepeatedOption } from '../../command-line/text-files.ts'
+import { withTransferProgress } from '../../command-line/transfer-progress.ts'
+import { assertItemVersion, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
+import type { AdminClient, AdminQueryParams } from '../api/client.ts'
 import { TooOld } from '../api/failure.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { readModuleRelease } from '../publish/module-release.ts'
-import type { Patterns } from '../publish/module-selection.ts'
-import { readProviderRelease } from '../publish/provider-release.ts'
-import { packRelease, type Release } from '../publish/release.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { prepareModuleUpload } from '../publish/module-release.ts'
+import type { PublishFilePatterns } from '../publish/module-selection.ts'
+import { prepareProviderUpload } from '../publish/provider-release.ts'
+import { packReleaseAsTar, type ReleaseToPublish } from '../publish/release.ts'
 
 const EXAMPLES = [
   'terramirror publish dist tf.acme.example/team/tool',
@@ -29,7 +29,7 @@ terraform-provider-TYPE_VERSION_OS_ARCH.zip. A module is a directory, a .zip or 
 From a git checkout, only tracked files are published. What .terraformignore lists is left out.
 A version is never replaced. Publishing the same files again succeeds.`
 
-interface Options extends AdminOptions, Patterns {
+interface Options extends AdminCommandOptions, PublishFilePatterns {
   readonly dryRun: boolean
   readonly strict: boolean
   readonly force: boolean
@@ -37,7 +37,7 @@ interface Options extends AdminOptions, Patterns {
 }
 
 /** `terramirror publish`: uploads one version of an in-house provider or module. */
-export function definePublish(command: Command): void {
+export function definePublishCommand(command: Command): void {
   addAdminOptions(
     command
       .usage('[options] <file...> <address> [version]')
@@ -45,10 +45,10 @@ export function definePublish(command: Command): void {
       .option(
         '--include <pattern>',
         'also publish these files of a module, such as build outputs; repeatable',
-        collect,
+        collectRepeatedOption,
         [],
       )
-      .option('--exclude <pattern>', 'leave out these files of a module; repeatable', collect, [])
+      .option('--exclude <pattern>', 'leave out these files of a module; repeatable', collectRepeatedOption, [])
       .option('--strict', 'reject a module that has undecided files or differs from its git tag', false)
       .option('--dry-run', 'list and check the files without contacting the mirror', false)
       .option('--force', 'publish even if the release looks broken', false)
@@ -61,17 +61,17 @@ export function definePublish(command: Command): void {
 async function publish(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { files, address, version, isModule } = parseArguments(args)
   if (!isModule && options.include.length + options.exclude.length > 0) {
-    throw wrongUse('--include and --exclude are for modules; for a provider, name the files to publish')
+    throw usageError('--include and --exclude are for modules; for a provider, name the files to publish')
   }
   await using resources = new AsyncDisposableStack()
   const release = await (isModule
-    ? readModuleRelease(files, { ...options, name: address.split('/')[2] ?? '', version: version ?? '' }, resources)
-    : readProviderRelease(files))
+    ? prepareModuleUpload(files, { ...options, name: address.split('/')[2] ?? '', version: version ?? '' }, resources)
+    : prepareProviderUpload(files))
   const errors = [...release.errors, ...(isModule ? checkVersion(version) : [])]
   const warnings = [...(options.force ? errors : []), ...release.warnings]
   const listing = formatListing(release, warnings, options)
   if (options.dryRun && !options.json) await print(listing)
-  else process.stderr.write(printable(listing))
+  else process.stderr.write(sanitizeForTerminal(listing))
   if (errors.length > 0 && !options.force) {
     const lines = ['nothing was published:', ...errors, 'If you are sure, pass --force.']
     throw new CommandError(lines.join('\n'), { exitCode: isModule ? 2 : 1 })
@@ -106,12 +106,12 @@ async function publish(command: Command, args: readonly string[], options: Optio
 
 async function upload(
   client: AdminClient,
-  release: Release,
-  { query, isModule, quiet }: { query: Query; isModule: boolean; quiet: boolean },
+  release: ReleaseToPublish,
+  { query, isModule, quiet }: { query: AdminQueryParams; isModule: boolean; quiet: boolean },
 ): Promise<PublishResult> {
-  const tar = packRelease(release)
+  const tar = packReleaseAsTar(release)
   const request = { path: ['publish'], query, schema: PublishResult }
-  return await withProgress(
+  return await withTransferProgress(
     { what: 'publishing', quiet, ifInterrupted: 'it is safe to publish again' },
     (trackProgress, signal) => {
       const watched = Readable.from(trackProgress(tar, getTotalSize(release)), { objectMode: false })
@@ -130,17 +130,17 @@ function parseArguments(args: readonly string[]) {
   const [beforeLast = '', last = ''] = args.slice(-2)
   const tagged = /\/(v?\d+\.\d[^/]*)$/.exec(last)?.[1]
   if (tagged !== undefined && isAddress(beforeLast)) {
-    throw wrongUse(`${last} is not a version; pass only the end of the tag, ${tagged} (in a shell, "\${TAG##*/}")`)
+    throw usageError(`${last} is not a version; pass only the end of the tag, ${tagged} (in a shell, "\${TAG##*/}")`)
   }
   // Tags usually begin with a v.
   const version = files.at(-1)?.includes('/') ? undefined : files.pop()?.replace(/^v(?=\d)/, '')
   const address = files.pop() ?? ''
   if (files.length === 0 || !isAddress(address)) {
-    throw wrongUse('name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION')
+    throw usageError('name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION')
   }
-  const { kind } = parseArgument(() => parseFullAddress(address))
-  if (version !== undefined) parseArgument(() => assertItemVersion(kind, version))
-  else if (kind === 'module') throw wrongUse(`a module needs a version: ${address} 1.2.0`)
+  const { kind } = parseOrThrowUsageError(() => parseFullItemAddress(address))
+  if (version !== undefined) parseOrThrowUsageError(() => assertItemVersion(kind, version))
+  else if (kind === 'module') throw usageError(`a module needs a version: ${address} 1.2.0`)
   return { files, address, version, isModule: kind === 'module' }
 }
 
@@ -154,12 +154,12 @@ function isAddress(word: string): boolean {
   return /^[^./][^/]*\.[^/]*(?:\/[^/]*){2,3}$/.test(word)
 }
 
-function getTotalSize({ files }: Release): number {
+function getTotalSize({ files }: ReleaseToPublish): number {
   return [...files.values()].reduce((sum, { size }) => sum + size, 0)
 }
 
 /** Even a quiet run says what is left out unexpectedly. */
-function formatListing(release: Release, warnings: readonly string[], { quiet, json }: Options): string {
+function formatListing(release: ReleaseToPublish, warnings: readonly string[], { quiet, json }: Options): string {
   const leftOut = release.leftOut.filter(({ isRoutine }) => !(quiet && isRoutine))
   const lines = [
     ...(quiet || json ? [] : formatFiles(release)),
@@ -169,7 +169,7 @@ function formatListing(release: Release, warnings: readonly string[], { quiet, j
   return lines.map((line) => `${line}\n`).join('')
 }
 
-function formatFiles(release: Release): string[] {
+function formatFiles(release: ReleaseToPublish): string[] {
   const rows = [...release.files].map(([path, { size }]) => `${prettyBytes(size).padStart(9)}  ${path}`)
   return [`Files (${rows.length}, ${prettyBytes(getTotalSize(release))}):`, ...rows]
 }
@@ -177,5 +177,5 @@ function formatFiles(release: Release): string[] {
 function formatResult({ address, version, outcome, platforms, warnings }: PublishResult): string {
   const subject = `${address} ${version}${platforms.length === 0 ? '' : ` (${platforms.join(', ')})`}`
   const line = outcome === 'published' ? `Published ${subject}` : `${subject} is already published with these files`
-  return [...warnings.map((text) => `Warning: ${text}`), line].map((text) => `${printable(text)}\n`).join('')
+  return [...warnings.map((text) => `Warning: ${text}`), line].map((text) => `${sanitizeForTerminal(text)}\n`).join('')
 }

@@ -2,19 +2,19 @@ import prettyBytes from 'pretty-bytes'
 import { type CleanupRequest, CleanupResult } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { confirm } from '../../command-line/terminal/confirmation.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { type Column, Table } from '../../command-line/terminal/table.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
 import type { AdminClient } from '../api/client.ts'
 
 const TIMEOUT_MS = 600_000
 /** Keeps each request short, also where every item takes several requests to a bucket. */
 const ITEMS_PER_REQUEST = 200
 
-const columns: readonly Column<NonNullable<CleanupResult['items']>[number]>[] = [
+const columns: readonly TextTableColumn<NonNullable<CleanupResult['items']>[number]>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
-  { title: 'IMPORTED OR USED', cell: ({ unusedSince }) => formatAge(unusedSince) },
+  { title: 'IMPORTED OR USED', cell: ({ unusedSince }) => formatTimeAgo(unusedSince) },
   { title: 'ITEM', cell: ({ item }) => item },
 ]
 
@@ -31,14 +31,14 @@ export async function purgeUnpinned(
 ): Promise<void> {
   const plan = await send(client, { ...filters, dryRun: true })
   const { items = [], removed: names } = plan
-  const table = items.length === 0 ? '' : new Table(columns).format(items)
+  const table = items.length === 0 ? '' : new TextTable(columns).format(items)
   const amount = `${pluralize(names.length, 'item')}, ${prettyBytes(plan.bytes)}`
-  for (const warning of plan.warnings) note(warning)
+  for (const warning of plan.warnings) printNotice(warning)
   if (dryRun) return await (json ? printJson(plan) : print(`${table}would remove ${amount}; ${formatKept(plan)}\n`))
   if (!yes && names.length > 0) {
     // Use standard error, so that the list appears next to the prompt even if the output is redirected.
-    note(`these items are not pinned:\n${table.trimEnd()}`)
-    if (!(await confirm(`Remove ${amount}? A sealed mirror cannot fetch them again.`)))
+    printNotice(`these items are not pinned:\n${table.trimEnd()}`)
+    if (!(await promptForConfirmation(`Remove ${amount}? A sealed mirror cannot fetch them again.`)))
       throw new CommandError('nothing was removed')
   }
   const result = { dryRun, removed: [] as string[], pinned: plan.pinned, bytes: 0, warnings: plan.warnings }
@@ -50,7 +50,7 @@ export async function purgeUnpinned(
     if (!json) await print(part.removed.map((name) => `removed  ${name}\n`).join(''))
   }
   const skipped = names.length - result.removed.length
-  if (skipped > 0) note(`skipped ${pluralize(skipped, 'item')} that someone pinned, used or removed meanwhile`)
+  if (skipped > 0) printNotice(`skipped ${pluralize(skipped, 'item')} that someone pinned, used or removed meanwhile`)
   const summary = `${result.removed.length} removed, ${prettyBytes(result.bytes)} freed`
   await (json ? printJson(result) : print(`${summary}; ${formatKept(result)}\n`))
 }

@@ -1,16 +1,16 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PurgeResult } from '../../admin-api/changes.ts'
-import { COLLECTIONS } from '../../admin-api/stock.ts'
+import { API_COLLECTION_BY_KIND } from '../../admin-api/stock.ts'
 import { pluralize } from '../../base/plural.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { assertCanAsk, confirm } from '../../command-line/terminal/confirmation.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { type CachedItems, findCached, nothingCached, soleOrigin } from '../cached-items.ts'
-import { formatItem, type Item, parseItem } from '../item.ts'
-import { findCachedRepository, parseWholeRepository } from '../repository.ts'
-import { isListedUncached } from '../uncached-items.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { fetchCachedItems, type MatchingCachedItems, nothingCachedError, requireSingleOrigin } from '../cached-items.ts'
+import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item.ts'
+import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
+import { isUncachedInHouseItemError } from '../uncached-items.ts'
 import { purgeUnpinned } from './purge-unpinned.ts'
 
 /** Purging thousands of files takes a while. */
@@ -32,7 +32,7 @@ const EXAMPLES = [
   'terramirror purge --unpinned registry.terraform.io/hashicorp/ --unused-for 90d',
 ]
 
-interface Options extends AdminOptions {
+interface Options extends AdminCommandOptions {
   readonly forget: boolean
   readonly yes: boolean
   readonly unpinned: boolean
@@ -41,7 +41,7 @@ interface Options extends AdminOptions {
 }
 
 /** `terramirror purge`: removes one provider, module or git repository from the cache, or everything unpinned. */
-export function definePurge(command: Command): void {
+export function definePurgeCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('[item...]', 'ADDRESS [VERSION [PLATFORM]], as one argument or several')
@@ -67,46 +67,51 @@ export function definePurge(command: Command): void {
 
 async function purge(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { unpinned, unusedFor, dryRun } = options
-  if (args.length === 0 && !unpinned) throw wrongUse('name the item to purge, or pass --unpinned')
+  if (args.length === 0 && !unpinned) throw usageError('name the item to purge, or pass --unpinned')
   if (unpinned || dryRun) {
     // An unset variable in a script must not widen the selection.
-    if (args.some((word) => word.trim() === '')) throw wrongUse('an argument is empty; name an item or a prefix')
-    if (!options.yes && !dryRun) assertCanAsk()
-    const prefix = unpinned ? args.join(' ') : (parseWholeRepository(args) ?? formatItem(parseItem(args)))
+    if (args.some((word) => word.trim() === '')) throw usageError('an argument is empty; name an item or a prefix')
+    if (!options.yes && !dryRun) assertCanPrompt()
+    const prefix = unpinned
+      ? args.join(' ')
+      : (parseRepositoryWithoutRef(args) ?? formatItemArgument(parseItemArgument(args)))
     return await purgeUnpinned(await openAdminClient(command, options), { prefix, unusedFor }, options)
   }
-  const repository = parseWholeRepository(args)
+  const repository = parseRepositoryWithoutRef(args)
   if (repository !== undefined) return await purgeRepository(command, repository, options)
   const { forget, yes, json } = options
-  const item = parseItem(args)
-  if (!yes) assertCanAsk()
+  const item = parseItemArgument(args)
+  if (!yes) assertCanPrompt()
   const client = await openAdminClient(command, options)
-  const path = await choosePath(item, options, () => findCached(client, item))
+  const path = await choosePath(item, options, () => fetchCachedItems(client, item))
   const query = { forget: String(forget) }
   const result = await client
     .request({ method: 'DELETE', path, query, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
     .catch(async (error: unknown) => {
-      if (!(await isListedUncached(client, item, error))) throw error
+      if (!(await isUncachedInHouseItemError(client, item, error))) throw error
     })
   if (result === undefined) {
-    note(`${formatItem(item)} is not cached. Its in-house origin still serves it; terramirror unpublish deletes it`)
+    printNotice(
+      `${formatItemArgument(item)} is not cached. Its in-house origin still serves it; terramirror unpublish deletes it`,
+    )
     return await (json ? printJson(EMPTY_RESULT) : print(formatResult(EMPTY_RESULT)))
   }
   await (json ? printJson(result) : print(formatResult(result)))
   // With --forget, there may have been only checksums and signatures, which are not counted.
-  if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCached(item)
+  if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCachedError(item)
   // Some of the named items are still cached.
   if (result.pinned.length > 0) process.exitCode = 1
 }
 
 async function purgeRepository(command: Command, address: string, options: Options): Promise<void> {
   const { forget, yes, json } = options
-  if (!yes) assertCanAsk()
+  if (!yes) assertCanPrompt()
   const client = await openAdminClient(command, options)
   if (!yes) {
     const size = prettyBytes((await findCachedRepository(client, address))?.size ?? 0)
     const also = forget ? ', and forget the commits of its release tags' : ''
-    if (!(await confirm(`Remove ${address}, ${size}${also}?`))) throw new CommandError('nothing was removed')
+    if (!(await promptForConfirmation(`Remove ${address}, ${size}${also}?`)))
+      throw new CommandError('nothing was removed')
   }
   const target = { path: ['repositories'], query: { address, forget: String(forget) } }
   const result = await client.request({ method: 'DELETE', ...target, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
@@ -116,33 +121,35 @@ async function purgeRepository(command: Command, address: string, options: Optio
 
 /** The path of the request. Gets the user's confirmation, and finds the origin if none was named. */
 async function choosePath(
-  item: Item,
+  item: ItemArgument,
   { forget, yes }: Options,
-  find: () => Promise<CachedItems>,
+  find: () => Promise<MatchingCachedItems>,
 ): Promise<readonly string[]> {
   if (yes && item.origin !== undefined) return toApiPath(item, item.origin)
   const cached = await find()
   const isFleet = cached.replica !== undefined
   // One replica does not know from which origins the others have cached the item.
   if (isFleet && item.origin === undefined) {
-    throw wrongUse(`in a fleet, name the origin too, as in ${formatItem({ ...item, origin: 'registry.terraform.io' })}`)
+    throw usageError(
+      `in a fleet, name the origin too, as in ${formatItemArgument({ ...item, origin: 'registry.terraform.io' })}`,
+    )
   }
-  const origin = item.origin ?? soleOrigin(item, cached)
+  const origin = item.origin ?? requireSingleOrigin(item, cached)
   const { items } = cached
   // Checksums and signatures may remain even if no archive is cached.
-  if (items.length === 0 && !forget && !isFleet) throw nothingCached(item)
+  if (items.length === 0 && !forget && !isFleet) throw nothingCachedError(item)
   const size = prettyBytes(items.reduce((sum, { size }) => sum + size, 0))
-  const name = formatItem({ ...item, origin })
+  const name = formatItemArgument({ ...item, origin })
   const what = isFleet
     ? `${name} from the bucket and all replicas`
     : `${pluralize(items.length, 'item')} of ${name}, ${size}`
   const also = forget ? ', including their checksums and signatures' : ''
-  if (!yes && !(await confirm(`Remove ${what}${also}?`))) throw new CommandError('nothing was removed')
+  if (!yes && !(await promptForConfirmation(`Remove ${what}${also}?`))) throw new CommandError('nothing was removed')
   return toApiPath(item, origin)
 }
 
-function toApiPath({ kind, path, version, platform }: Item, origin: string): readonly string[] {
-  return [COLLECTIONS[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
+function toApiPath({ kind, path, version, platform }: ItemArgument, origin: string): readonly string[] {
+  return [API_COLLECTION_BY_KIND[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
 }
 
 function formatResult({ removed, pinned, bytes }: PurgeResult): string {

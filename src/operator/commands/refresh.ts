@@ -1,12 +1,12 @@
 import type { Command } from 'commander'
 import { RefreshResult } from '../../admin-api/changes.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
+import { usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatItem, parseItem } from '../item.ts'
-import { parseRepository } from '../repository.ts'
-import { withCachedCopy } from '../uncached-items.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { parseRepositoryArgument } from '../repository.ts'
+import { warmAndRetryIfUncached } from '../uncached-items.ts'
 
 /** Includes all retries against a slow origin. */
 const TIMEOUT_MS = 300_000
@@ -21,7 +21,7 @@ const EXAMPLES = [
   'terramirror refresh git::https://github.com/acme/net v1.0.0 --accept',
 ]
 
-interface Options extends AdminOptions {
+interface Options extends AdminCommandOptions {
   readonly accept: boolean
 }
 
@@ -29,7 +29,7 @@ interface Options extends AdminOptions {
  * `terramirror refresh`: queries the origin again. This is the only way to replace a version that was republished with
  * different content.
  */
-export function defineRefresh(command: Command): void {
+export function defineRefreshCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('<item...>', 'ADDRESS [VERSION]')
@@ -41,8 +41,8 @@ export function defineRefresh(command: Command): void {
 
 async function refresh(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { accept, json } = options
-  const { version, address } = parseRepository(args) ?? parseAddressAndVersion(args)
-  if (accept && version === undefined) throw wrongUse('--accept is for one version; name it')
+  const { version, address } = parseRepositoryArgument(args) ?? parseAddressAndVersion(args)
+  if (accept && version === undefined) throw usageError('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await openAdminClient(command, options)
   const send = () =>
@@ -55,16 +55,16 @@ async function refresh(command: Command, args: readonly string[], options: Optio
       ...(isRepositoryName(address) && !json ? {} : { alsoStatus: 409 }),
       timeoutMs: TIMEOUT_MS,
     })
-  const result = await withCachedCopy(client, args, send)
+  const result = await warmAndRetryIfUncached(client, args, send)
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.outcome === 'changed') process.exitCode = 1
 }
 
 /** A provider or module. @throws CommandError (usage) */
 function parseAddressAndVersion(args: readonly string[]): { address: string; version?: string | undefined } {
-  const { version, ...item } = parseItem(args)
-  if ('platform' in item) throw wrongUse('a version is refreshed with all its platforms; leave the platform out')
-  return { address: formatItem(item), version }
+  const { version, ...item } = parseItemArgument(args)
+  if ('platform' in item) throw usageError('a version is refreshed with all its platforms; leave the platform out')
+  return { address: formatItemArgument(item), version }
 }
 
 function formatResult({ address, version, outcome, added, changes }: RefreshResult): string {

@@ -2,15 +2,15 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import type { CachedModule, CachedPackage, CachedRepository, UncachedItem } from '../../admin-api/stock.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { type Fact, formatFacts } from '../../command-line/terminal/facts.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { formatLabeledValues, type LabeledValue } from '../../command-line/terminal/facts.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatAuthentication } from '../authentication-text.ts'
-import { findCached, nothingCached, toJsonRow } from '../cached-items.ts'
-import { formatItem, parseItem } from '../item.ts'
-import { findCachedRepository, parseWholeRepository } from '../repository.ts'
-import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { describeVerificationMethod } from '../authentication-text.ts'
+import { fetchCachedItems, nothingCachedError, toItemJsonRow } from '../cached-items.ts'
+import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
+import { createFleetOption, type FleetOption, getFleetScopeParam } from './fleet-option.ts'
 
 const EXAMPLES = [
   'terramirror show hashicorp/aws 5.100.0 linux_amd64',
@@ -21,36 +21,46 @@ const EXAMPLES = [
 ]
 
 /** `terramirror show`: the details of a cached or in-house provider, module or git repository. */
-export function defineShow(command: Command): void {
+export function defineShowCommand(command: Command): void {
   addAdminOptions(
-    command.argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several').addOption(fleetOption()),
+    command
+      .argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several')
+      .addOption(createFleetOption()),
     EXAMPLES,
-  ).action((args: string[], options: AdminOptions & FleetOption) => show(command, args, options))
+  ).action((args: string[], options: AdminCommandOptions & FleetOption) => show(command, args, options))
 }
 
-async function show(command: Command, args: readonly string[], options: AdminOptions & FleetOption): Promise<void> {
-  const repository = parseWholeRepository(args)
+async function show(
+  command: Command,
+  args: readonly string[],
+  options: AdminCommandOptions & FleetOption,
+): Promise<void> {
+  const repository = parseRepositoryWithoutRef(args)
   if (repository !== undefined) return await showRepository(command, repository, options)
-  const item = parseItem(args)
+  const item = parseItemArgument(args)
   const client = await openAdminClient(command, options)
-  const { items, replica } = await findCached(client, item, {
-    scope: scopeOf(options),
+  const { items, replica } = await fetchCachedItems(client, item, {
+    scope: getFleetScopeParam(options),
     published: true,
     details: options.json,
   })
   if (items.length === 0) {
-    if (replica !== undefined) throw nothingCached(item, replica)
-    throw new CommandError(`nothing is cached for ${formatItem(item)}; terramirror explain has the details`)
+    if (replica !== undefined) throw nothingCachedError(item, replica)
+    throw new CommandError(`nothing is cached for ${formatItemArgument(item)}; terramirror explain has the details`)
   }
-  if (options.json) return printJson({ items: items.map(toJsonRow), next: null })
+  if (options.json) return printJson({ items: items.map(toItemJsonRow), next: null })
   const texts = items.map((each) =>
     each.cachedAt === null ? formatUncached(each) : 'platform' in each ? formatPackage(each) : formatModule(each),
   )
   await print(texts.join('\n'))
 }
 
-async function showRepository(command: Command, name: string, options: AdminOptions & FleetOption): Promise<void> {
-  const cached = await findCachedRepository(await openAdminClient(command, options), name, scopeOf(options))
+async function showRepository(
+  command: Command,
+  name: string,
+  options: AdminCommandOptions & FleetOption,
+): Promise<void> {
+  const cached = await findCachedRepository(await openAdminClient(command, options), name, getFleetScopeParam(options))
   if (cached === undefined) throw new CommandError(`nothing is cached for ${name}; terramirror explain has the details`)
   await (options.json ? printJson({ items: [cached], next: null }) : print(formatRepository(cached)))
 }
@@ -60,7 +70,7 @@ function formatRepository(repository: CachedRepository): string {
   const moves = movedTags.map(
     ({ tag, cached, offered }) => `${tag}: ${cached ?? 'nothing'} is cached, ${offered ?? 'nothing'} is offered`,
   )
-  return formatFacts([
+  return formatLabeledValues([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],
     ['release tags', String(releaseTags)],
@@ -70,12 +80,12 @@ function formatRepository(repository: CachedRepository): string {
 }
 
 function formatPackage(cached: CachedPackage): string {
-  return formatFacts([
+  return formatLabeledValues([
     ['item', cached.item],
     ['file', `${cached.filename}, ${prettyBytes(cached.size)} (${cached.size} bytes)`],
     ['sha-256', cached.digest],
     ['hashes', cached.hashes],
-    ['authenticated', formatAuthentication(cached.authentication)],
+    ['authenticated', describeVerificationMethod(cached.authentication)],
     ['from', cached.archiveUrl],
     ...usageRows(cached),
   ])
@@ -85,7 +95,7 @@ function formatModule(cached: CachedModule): string {
   const { calls } = cached
   const name = ({ source, version }: { source: string; version: string | null }) =>
     version === null ? source : `${source} ${version}`
-  return formatFacts([
+  return formatLabeledValues([
     ['item', cached.item],
     ['size', `${prettyBytes(cached.size)} (${cached.size} bytes)`],
     ['sha-256', cached.digest],
@@ -99,7 +109,7 @@ function formatModule(cached: CachedModule): string {
 }
 
 function formatUncached({ item, size, publishedAt, pins }: UncachedItem): string {
-  return formatFacts([
+  return formatLabeledValues([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],
     ['published', formatTimestamp(publishedAt)],
@@ -109,10 +119,10 @@ function formatUncached({ item, size, publishedAt, pins }: UncachedItem): string
 }
 
 function formatTimestamp(time: string | null): string {
-  return time === null ? 'never' : `${time} (${formatAge(time)})`
+  return time === null ? 'never' : `${time} (${formatTimeAgo(time)})`
 }
 
-function usageRows(cached: CachedPackage | CachedModule | CachedRepository): Fact[] {
+function usageRows(cached: CachedPackage | CachedModule | CachedRepository): LabeledValue[] {
   const { cachedAt, lastUsedAt, hits, pins } = cached
   return [
     ['first seen', 'firstSeenAt' in cached ? formatTimestamp(cached.firstSeenAt) : undefined],

@@ -1,10 +1,10 @@
 import { hash, randomBytes } from 'node:crypto'
 import { type Command, Option } from 'commander'
 import { Document } from 'yaml'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { OPERATOR_ROLES, operatorName, publishPattern } from '../../config/admin-schema.ts'
-import { expiry, tokenName } from '../../config/token-schema.ts'
-import { parseTime } from '../../config/units.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { OPERATOR_ROLES, operatorNameSchema, publishPatternSchema } from '../../config/admin-schema.ts'
+import { tokenExpirySchema, tokenNameSchema } from '../../config/token-schema.ts'
+import { parseDuration } from '../../config/units.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 
 const RANDOM_BYTES = 32
@@ -30,7 +30,7 @@ interface Options {
 }
 
 /** `terramirror token`: prints a new token with its entry for the configuration, or a random key. */
-export function addToken(program: Command): void {
+export function addTokenCommand(program: Command): void {
   program
     .command('token')
     .description('create a token for a client or an operator, or a random key')
@@ -61,22 +61,22 @@ export function addToken(program: Command): void {
     )
     .addHelpText('after', EXAMPLES)
     .action((name: string | undefined, options: Options) => {
-      if (options.key && name !== undefined) throw wrongUse('--key takes no name')
-      if (!options.key && name === undefined) throw wrongUse('give the token a name: terramirror token NAME')
+      if (options.key && name !== undefined) throw usageError('--key takes no name')
+      if (!options.key && name === undefined) throw usageError('give the token a name: terramirror token NAME')
       const text = name === undefined ? randomBytes(RANDOM_BYTES).toString('hex') : createToken(name, options)
       process.stdout.write(`${text}\n`)
     })
 }
 
 function createToken(name: string, { policy, expires, inPath, role, address: addresses, json }: Options): string {
-  const { error } = (role === undefined ? tokenName() : operatorName()).safeParse(name)
-  if (error !== undefined) throw wrongUse(`the name of the token: ${error.issues[0]?.message}`)
-  const wrongPolicy = tokenName().optional().safeParse(policy).error
-  if (wrongPolicy !== undefined) throw wrongUse(`--policy: ${wrongPolicy.issues[0]?.message}`)
+  const { error } = (role === undefined ? tokenNameSchema() : operatorNameSchema()).safeParse(name)
+  if (error !== undefined) throw usageError(`the name of the token: ${error.issues[0]?.message}`)
+  const wrongPolicy = tokenNameSchema().optional().safeParse(policy).error
+  if (wrongPolicy !== undefined) throw usageError(`--policy: ${wrongPolicy.issues[0]?.message}`)
   if ((role === 'publish') !== (addresses !== undefined))
-    throw wrongUse('--role publish and --address must be used together')
-  const wrongAddress = publishPattern().array().optional().safeParse(addresses).error
-  if (wrongAddress !== undefined) throw wrongUse(`--address: ${wrongAddress.issues[0]?.message}`)
+    throw usageError('--role publish and --address must be used together')
+  const wrongAddress = publishPatternSchema().array().optional().safeParse(addresses).error
+  if (wrongAddress !== undefined) throw usageError(`--address: ${wrongAddress.issues[0]?.message}`)
   const token = TOKEN_PREFIX + randomBytes(RANDOM_BYTES).toString('base64url')
   const section = role === undefined ? 'auth' : 'admin'
   const end = expires === undefined ? undefined : readExpiry(expires)
@@ -94,10 +94,10 @@ function createToken(name: string, { policy, expires, inPath, role, address: add
 
 /** The value for `expires`. A time from now becomes a timestamp. */
 function readExpiry(text: string): string {
-  const fromNow = new Date(Date.now() + (parseTime(text) ?? Number.NaN))
+  const fromNow = new Date(Date.now() + (parseDuration(text) ?? Number.NaN))
   const value = Number.isNaN(fromNow.getTime()) ? text : fromNow.toISOString().replace(/\.\d+Z$/, 'Z')
-  const { data: end, error } = expiry().safeParse(value)
-  if (end === undefined) throw wrongUse(`--expires: ${error?.issues[0]?.message}, or a time from now such as 90d`)
-  if (end <= Date.now()) throw wrongUse(`--expires: ${text} is not in the future`)
+  const { data: end, error } = tokenExpirySchema().safeParse(value)
+  if (end === undefined) throw usageError(`--expires: ${error?.issues[0]?.message}, or a time from now such as 90d`)
+  if (end <= Date.now()) throw usageError(`--expires: ${text} is not in the future`)
   return value
 }

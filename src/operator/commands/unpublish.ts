@@ -1,15 +1,15 @@
 import type { Command } from 'commander'
 import { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
-import { describeCoverage } from '../../admin-api/usage-caveats.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { assertCanAsk, confirm } from '../../command-line/terminal/confirmation.ts'
-import { formatFacts } from '../../command-line/terminal/facts.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { printable } from '../../command-line/terminal/printable.ts'
+import { describeUsageCoverage } from '../../admin-api/usage-caveats.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
+import { formatLabeledValues } from '../../command-line/terminal/facts.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { sanitizeForTerminal } from '../../command-line/terminal/printable.ts'
 import { Refusal } from '../api/failure.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatItem, parseItem } from '../item.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItemArgument, parseItemArgument } from '../item.ts'
 
 /** In a fleet, the whole bucket is listed. */
 const TIMEOUT_MS = 600_000
@@ -27,14 +27,14 @@ const EARLY_FORGET_WARNING =
 const OUT_OF_REACH =
   'clients, downstream mirrors, exports and backups keep their copies; if the version contained a secret, revoke the secret'
 
-interface Options extends AdminOptions {
+interface Options extends AdminCommandOptions {
   readonly dryRun: boolean
   readonly forget: boolean
   readonly yes: boolean
 }
 
 /** `terramirror unpublish`: deletes every copy of one version of an in-house provider or module. */
-export function defineUnpublish(command: Command): void {
+export function defineUnpublishCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('<item...>', 'HOST/ADDRESS VERSION, as one argument or two')
@@ -48,55 +48,59 @@ export function defineUnpublish(command: Command): void {
 async function unpublish(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { dryRun, forget, yes, json } = options
   const query = parseArguments(args)
-  if (!yes && !dryRun) assertCanAsk()
+  if (!yes && !dryRun) assertCanPrompt()
   const client = await openAdminClient(command, options)
   const request = { path: ['unpublish'], timeoutMs: TIMEOUT_MS }
   const preview = await client.request({ ...request, query, schema: UnpublishPreview })
   if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
   if (!json) await print(formatPreview(preview))
-  else if (!yes) process.stderr.write(printable(formatPreview(preview)))
-  if (forget && preview.unpublishedAt === null) note(EARLY_FORGET_WARNING)
+  else if (!yes) process.stderr.write(sanitizeForTerminal(formatPreview(preview)))
+  if (forget && preview.unpublishedAt === null) printNotice(EARLY_FORGET_WARNING)
   const consequence = forget ? 'and allow its number to be used again' : 'so that its number cannot be used again'
   if (
     !yes &&
-    !(await confirm(`Unpublish ${preview.address} ${preview.version} and delete its files, ${consequence}?`))
+    !(await promptForConfirmation(
+      `Unpublish ${preview.address} ${preview.version} and delete its files, ${consequence}?`,
+    ))
   ) {
     throw new CommandError('nothing was unpublished')
   }
   const change = { method: 'POST', query: { ...query, forget: String(forget) }, schema: UnpublishResult } as const
   const result = await client.request({ ...request, ...change }).catch((error: unknown) => {
-    if (!(error instanceof Refusal) || error.status >= 500) note('it may not have finished; run this command again')
+    if (!(error instanceof Refusal) || error.status >= 500)
+      printNotice('it may not have finished; run this command again')
     throw error
   })
   await (json ? printJson({ ...preview, ...result }) : print(formatResult(result)))
-  if (forget && !result.forgotten) note('the version number stays reserved while copies remain')
-  if (result.replica !== undefined && !result.forgotten) note(OTHER_REPLICAS)
-  note(OUT_OF_REACH)
+  if (forget && !result.forgotten) printNotice('the version number stays reserved while copies remain')
+  if (result.replica !== undefined && !result.forgotten) printNotice(OTHER_REPLICAS)
+  printNotice(OUT_OF_REACH)
   if (result.remaining.length > 0) process.exitCode = 1
 }
 
 function parseArguments(args: readonly string[]): { address: string; version: string } {
-  const { version, platform, ...item } = parseItem(args)
+  const { version, platform, ...item } = parseItemArgument(args)
   if (item.origin === undefined || version === undefined || platform !== undefined) {
-    throw wrongUse('name one whole version with its host, as in tf.acme.example/team/network/aws 1.2.0')
+    throw usageError('name one whole version with its host, as in tf.acme.example/team/network/aws 1.2.0')
   }
   // Tags usually begin with a v.
-  return { address: formatItem(item), version: version.replace(/^v(?=\d)/, '') }
+  return { address: formatItemArgument(item), version: version.replace(/^v(?=\d)/, '') }
 }
 
 function formatPreview(preview: UnpublishPreview): string {
   const { address, version, unpublishedAt, copies, pins, fetches, recording, coverage } = preview
   const callers = fetches.map(
-    ({ caller, project, lastFetchedAt }) => `${caller}${project ? ` (${project})` : ''}, ${formatAge(lastFetchedAt)}`,
+    ({ caller, project, lastFetchedAt }) =>
+      `${caller}${project ? ` (${project})` : ''}, ${formatTimeAgo(lastFetchedAt)}`,
   )
   const nobody = recording ? 'no download is recorded' : 'unknown, because history.callers is off'
-  return formatFacts([
+  return formatLabeledValues([
     ['version', `${address} ${version}`],
-    ['unpublished', unpublishedAt === null ? undefined : formatAge(unpublishedAt)],
+    ['unpublished', unpublishedAt === null ? undefined : formatTimeAgo(unpublishedAt)],
     ['copies', copies],
     ['pinned by', pins.length === 0 ? undefined : `${pins.join(', ')}; pins do not protect it`],
     ['fetched by', callers.length === 0 ? nobody : callers],
-    ['history', coverage && describeCoverage({ ...coverage, similar: [] }, formatAge)],
+    ['history', coverage && describeUsageCoverage({ ...coverage, similar: [] }, formatTimeAgo)],
   ])
 }
 

@@ -1,12 +1,12 @@
 import type { Command } from 'commander'
-import { type Fetch, UsagePage } from '../../admin-api/usage.ts'
-import { describeCoverage } from '../../admin-api/usage-caveats.ts'
+import { type FetchHistoryEntry, UsagePage } from '../../admin-api/usage.ts'
+import { describeUsageCoverage } from '../../admin-api/usage-caveats.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatAge } from '../../command-line/terminal/age.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import type { Column } from '../../command-line/terminal/table.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPages } from '../pages.ts'
+import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { printPaginatedList } from '../pages.ts'
 
 const EXAMPLES = [
   'terramirror usage hashicorp/aws 4.x        who is still on version 4',
@@ -14,21 +14,25 @@ const EXAMPLES = [
   'terramirror usage --caller acme/shop       what a repository uses',
 ]
 
-const columns: readonly Column<Fetch>[] = [
+const columns: readonly TextTableColumn<FetchHistoryEntry>[] = [
   { title: 'ITEM', cell: ({ item }) => item },
   { title: 'LAST FETCHED BY', cell: ({ caller }) => caller },
   { title: 'PROJECT', cell: ({ project }) => project ?? '' },
-  { title: 'WHEN', cell: ({ lastFetchedAt }) => formatAge(lastFetchedAt) },
+  { title: 'WHEN', cell: ({ lastFetchedAt }) => formatTimeAgo(lastFetchedAt) },
 ]
 
 /** `terramirror usage`: which callers fetched which versions. */
-export function defineUsage(command: Command): void {
+export function defineUsageCommand(command: Command): void {
   command
     .argument('[address]', 'a provider, module, program or git repository, or its name')
     .argument('[version]', 'a version, a constraint, or a series such as 4.x')
     .option('--caller <text>', 'only callers and projects that contain this text')
   addAdminOptions(command, EXAMPLES).action(
-    async (address: string | undefined, version: string | undefined, options: AdminOptions & { caller?: string }) => {
+    async (
+      address: string | undefined,
+      version: string | undefined,
+      options: AdminCommandOptions & { caller?: string },
+    ) => {
       const { json, caller } = options
       const client = await openAdminClient(command, options)
       const request = (limit: number) => ({
@@ -40,8 +44,9 @@ export function defineUsage(command: Command): void {
       if (!recording)
         throw new CommandError('this mirror does not record callers; set history.callers to true and restart it')
       const empty = 'no recorded fetch matches'
-      await printPages(client.pages(request(500)), { json, all: true, columns, empty, extra: { coverage } })
-      if (coverage !== undefined && !json) for (const line of describeCoverage(coverage, formatTime)) note(line)
+      await printPaginatedList(client.pages(request(500)), { json, all: true, columns, empty, extra: { coverage } })
+      if (coverage !== undefined && !json)
+        for (const line of describeUsageCoverage(coverage, formatTime)) printNotice(line)
     },
   )
 }

@@ -1,11 +1,11 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { Job } from '../../admin-api/jobs.ts'
-import { parseSize } from '../../config/units.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { findPrefix } from '../cached-items.ts'
-import { printResult, printStarted } from '../job/result.ts'
+import { parseByteSize } from '../../config/units.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { resolveItemNamePrefix } from '../cached-items.ts'
+import { printDetachedJob, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
-import { withCachedCopy } from '../uncached-items.ts'
+import { warmAndRetryIfUncached } from '../uncached-items.ts'
 
 const EXAMPLES = [
   'terramirror verify                                   everything cached',
@@ -15,7 +15,7 @@ const EXAMPLES = [
   'terramirror verify --detach',
 ]
 
-interface Options extends AdminOptions {
+interface Options extends AdminCommandOptions {
   readonly repair: boolean
   readonly rate?: number
   readonly detach: boolean
@@ -23,7 +23,7 @@ interface Options extends AdminOptions {
 }
 
 /** `terramirror verify`: a job that hashes everything cached again. */
-export function defineVerify(command: Command): void {
+export function defineVerifyCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('[item...]', 'one item (hashicorp/aws 5.100.0) or a name prefix (registry.terraform.io/hashicorp/)')
@@ -38,17 +38,17 @@ export function defineVerify(command: Command): void {
 async function verify(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { repair, rate, detach, quiet } = options
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, args)
+  const prefix = await resolveItemNamePrefix(client, args)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
-  const job = await withCachedCopy(client, args, () =>
+  const job = await warmAndRetryIfUncached(client, args, () =>
     client.request({ method: 'POST', path: ['verify'], body, schema: Job }),
   )
-  if (detach) return printStarted(job, options)
-  process.exitCode = await printResult(await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' }), options)
+  if (detach) return printDetachedJob(job, options)
+  process.exitCode = await printJobResult(await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' }), options)
 }
 
 function parseRate(text: string): number {
-  const rate = parseSize(text)
+  const rate = parseByteSize(text)
   if (rate !== undefined && rate > 0) return rate
   throw new InvalidArgumentError('Expected a size such as 20MB or 500kB.')
 }

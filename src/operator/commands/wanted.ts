@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
 import { z } from 'zod'
 import { WantedList } from '../../admin-api/wanted.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { collect } from '../../command-line/text-files.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { collectRepeatedOption } from '../../command-line/text-files.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 
 const EXAMPLES = [
   'terramirror wanted > wanted.txt            at the sealed mirror',
@@ -15,26 +15,28 @@ const EXAMPLES = [
 ]
 
 /** `terramirror wanted`: what callers needed and the mirror does not have, as a list for `warm --from-file`. */
-export function defineWanted(command: Command): void {
+export function defineWantedCommand(command: Command): void {
   command.option('--clear', 'remove the printed entries from the list', false)
-  command.option('--dismiss <line>', 'print and remove only this entry; repeatable', collect, [])
-  addAdminOptions(command, EXAMPLES).action(async (options: AdminOptions & { clear: boolean; dismiss: string[] }) => {
-    const dismissed = options.dismiss.map((line) => line.trim())
-    if (options.clear && dismissed.length > 0) throw wrongUse('use either --clear or --dismiss')
-    const client = await openAdminClient(command, options)
-    const list = await client.request({ path: ['wanted'], schema: WantedList })
-    const unknown = dismissed.find((line) => !list.items.some((item) => item.line === line))
-    if (unknown !== undefined) {
-      throw new CommandError(
-        `${JSON.stringify(unknown)} is not on the wanted list, so nothing was dismissed. Pass a whole line of "terramirror wanted", in quotes.`,
-      )
-    }
-    if (dismissed.length > 0) list.items = list.items.filter(({ line }) => dismissed.includes(line))
-    const lines = list.items.map(({ line }) => line)
-    if (options.json) await printJson(list)
-    else if (lines.length === 0) note('the wanted list is empty')
-    else await print(lines.map((line) => `${line}\n`).join(''))
-    if (options.clear || dismissed.length > 0)
-      await client.request({ method: 'DELETE', path: ['wanted'], body: { lines }, schema: z.unknown() })
-  })
+  command.option('--dismiss <line>', 'print and remove only this entry; repeatable', collectRepeatedOption, [])
+  addAdminOptions(command, EXAMPLES).action(
+    async (options: AdminCommandOptions & { clear: boolean; dismiss: string[] }) => {
+      const dismissed = options.dismiss.map((line) => line.trim())
+      if (options.clear && dismissed.length > 0) throw usageError('use either --clear or --dismiss')
+      const client = await openAdminClient(command, options)
+      const list = await client.request({ path: ['wanted'], schema: WantedList })
+      const unknown = dismissed.find((line) => !list.items.some((item) => item.line === line))
+      if (unknown !== undefined) {
+        throw new CommandError(
+          `${JSON.stringify(unknown)} is not on the wanted list, so nothing was dismissed. Pass a whole line of "terramirror wanted", in quotes.`,
+        )
+      }
+      if (dismissed.length > 0) list.items = list.items.filter(({ line }) => dismissed.includes(line))
+      const lines = list.items.map(({ line }) => line)
+      if (options.json) await printJson(list)
+      else if (lines.length === 0) printNotice('the wanted list is empty')
+      else await print(lines.map((line) => `${line}\n`).join(''))
+      if (options.clear || dismissed.length > 0)
+        await client.request({ method: 'DELETE', path: ['wanted'], body: { lines }, schema: z.unknown() })
+    },
+  )
 }

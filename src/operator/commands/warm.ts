@@ -1,21 +1,21 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PinSet } from '../../admin-api/changes.ts'
-import { findJobFailure, findPlanFailure } from '../../admin-api/job-failure.ts'
+import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
 import { type Job, JobWithItems } from '../../admin-api/jobs.ts'
-import { type PlannedItem, WarmPlan, type WarmRequest, WarmStarted } from '../../admin-api/warm.ts'
-import { type ExitCode, wrongUse } from '../../command-line/command-error.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { type Column, Table } from '../../command-line/terminal/table.ts'
-import { collect } from '../../command-line/text-files.ts'
+import { WarmPlan, type WarmPlanItem, type WarmRequest, WarmStartedResponse } from '../../admin-api/warm.ts'
+import { type ExitCode, usageError } from '../../command-line/command-error.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
+import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import type { AdminClient } from '../api/client.ts'
-import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatCoverage } from '../job/coverage-text.ts'
-import { formatItemResult } from '../job/progress-text.ts'
-import { printResult, printStarted } from '../job/result.ts'
+import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatWarmCoverage } from '../job/coverage-text.ts'
+import { formatJobItemResult } from '../job/progress-text.ts'
+import { printDetachedJob, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
-import { readWarmRequest, type WarmSelection } from '../warm/warm-request.ts'
-import { noteIncomplete } from './pin.ts'
+import { buildWarmRequest, type WarmCommandArguments } from '../warm/warm-request.ts'
+import { warnIfPinSetIncomplete } from './pin.ts'
 
 /** The sizes may have to be requested from many origins. */
 const PLAN_TIMEOUT_MS = 1_200_000
@@ -45,7 +45,7 @@ What to warm:
 
 Ctrl-C cancels the job, and finished downloads stay cached. Closing the terminal leaves the job running.`
 
-interface Options extends AdminOptions, Omit<WarmSelection, 'args'> {
+interface Options extends AdminCommandOptions, Omit<WarmCommandArguments, 'args'> {
   readonly detach: boolean
   readonly pin?: string
   readonly quiet: boolean
@@ -53,17 +53,27 @@ interface Options extends AdminOptions, Omit<WarmSelection, 'args'> {
 }
 
 /** `terramirror warm`: a job that fetches items before anyone requests them. */
-export function defineWarm(command: Command): void {
+export function defineWarmCommand(command: Command): void {
   addAdminOptions(
     command
       .argument(
         '[what...]',
         'providers, modules and programs, e.g. hashicorp/aws 5.100.0 or terraform@1.15.5, or ./DIR',
       )
-      .option('--module <source>', 'a module, e.g. terraform-aws-modules/vpc/aws@5.1.0; repeatable', collect, [])
-      .option('--lock-file <file>', 'everything in a lock file; repeatable', collect, [])
-      .option('--from-file <file>', 'a list, one item per line; - is standard input; repeatable', collect, [])
-      .option('--platform <os_arch>', 'a platform, or all; repeatable; default: linux_amd64', collect, [])
+      .option(
+        '--module <source>',
+        'a module, e.g. terraform-aws-modules/vpc/aws@5.1.0; repeatable',
+        collectRepeatedOption,
+        [],
+      )
+      .option('--lock-file <file>', 'everything in a lock file; repeatable', collectRepeatedOption, [])
+      .option(
+        '--from-file <file>',
+        'a list, one item per line; - is standard input; repeatable',
+        collectRepeatedOption,
+        [],
+      )
+      .option('--platform <os_arch>', 'a platform, or all; repeatable; default: linux_amd64', collectRepeatedOption, [])
       .addOption(
         new Option(
           '--for <client>',
@@ -73,11 +83,16 @@ export function defineWarm(command: Command): void {
           .argParser(collectClient),
       )
       .option('--no-recursive', 'skip subdirectories')
-      .option('--exclude <glob>', 'skip the root modules in and below matching directories; repeatable', collect, [])
+      .option(
+        '--exclude <glob>',
+        'skip the root modules in and below matching directories; repeatable',
+        collectRepeatedOption,
+        [],
+      )
       .option(
         '--env <name=value>',
         'a variable that sources depend on: TF_VAR_…, TF_CLI_ARGS, or for get_env(); repeatable',
-        collect,
+        collectRepeatedOption,
         [],
       )
       .option('--strict', 'exit with 1 if anything is not covered', false)
@@ -93,34 +108,34 @@ export function defineWarm(command: Command): void {
 
 function collectClient(client: string, earlier: readonly string[] = []): readonly string[] {
   if (!CLIENT_NAMES.includes(client)) throw new InvalidArgumentError(`Allowed choices are ${CLIENT_NAMES.join(', ')}.`)
-  return collect(client, earlier)
+  return collectRepeatedOption(client, earlier)
 }
 
 async function warm(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { dryRun, detach, pin, quiet } = options
   if (pin !== undefined && (dryRun || detach))
-    throw wrongUse('--pin waits for the job to finish, so it cannot be combined with --dry-run or --detach')
-  if (dryRun && detach) throw wrongUse('--dry-run starts no job, so it cannot be combined with --detach')
+    throw usageError('--pin waits for the job to finish, so it cannot be combined with --dry-run or --detach')
+  if (dryRun && detach) throw usageError('--dry-run starts no job, so it cannot be combined with --detach')
   if (options.strict && detach)
-    throw wrongUse('--strict waits for the job to finish, so it cannot be combined with --detach')
-  const request = await readWarmRequest({ ...options, args })
+    throw usageError('--strict waits for the job to finish, so it cannot be combined with --detach')
+  const request = await buildWarmRequest({ ...options, args })
   const client = await openAdminClient(command, options)
   if (dryRun) {
     process.exitCode = await printPlan(client, request, options)
     return
   }
-  const job = await client.request({ method: 'POST', path: ['warm'], body: request, schema: WarmStarted })
-  if (detach) return printStarted(job, options)
+  const job = await client.request({ method: 'POST', path: ['warm'], body: request, schema: WarmStartedResponse })
+  if (detach) return printDetachedJob(job, options)
   const finished = await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' })
   const details = options.json ? '' : await formatCached(client, finished.job)
-  const exitCode = await printResult(finished, { ...options, details })
+  const exitCode = await printJobResult(finished, { ...options, details })
   process.exitCode = exitCode || (findJobFailure(finished.job, options) === undefined ? 0 : 1)
   if (pin === undefined) return
   if (finished.job.state !== 'done')
-    return note(`the pin set ${pin} was not changed, because the job is ${finished.job.state}`)
+    return printNotice(`the pin set ${pin} was not changed, because the job is ${finished.job.state}`)
   const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
-  note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
-  noteIncomplete(set)
+  printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
+  warnIfPinSetIncomplete(set)
 }
 
 /** Lists what is cached now, with full addresses: they show which registry it came from. */
@@ -129,12 +144,12 @@ async function formatCached(client: AdminClient, { id, outcomes }: Job): Promise
   if (count === 0) return ''
   const page = await client.request({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
   const items = page.items.filter(({ outcome }) => outcome === 'done' || outcome === 'held').slice(0, MAX_SHOWN)
-  const lines = items.map((item) => `  ${formatItemResult('warm', item)}\n`)
+  const lines = items.map((item) => `  ${formatJobItemResult('warm', item)}\n`)
   const isCut = items.length > 0 && count > items.length
   return lines.join('') + (isCut ? `  and ${count - items.length} more: terramirror jobs show ${id} --all\n` : '')
 }
 
-const planColumns: readonly Column<PlannedItem>[] = [
+const planColumns: readonly TextTableColumn<WarmPlanItem>[] = [
   { title: 'OUTCOME', cell: ({ outcome }) => (outcome === 'held' ? 'cached' : outcome) },
   { title: 'SIZE', align: 'right', cell: ({ size }) => (size === undefined ? '?' : prettyBytes(size)) },
   { title: 'ITEM', cell: ({ item }) => item },
@@ -149,15 +164,15 @@ async function printPlan(client: AdminClient, body: WarmRequest, options: Option
     schema: WarmPlan,
     timeoutMs: PLAN_TIMEOUT_MS,
   })
-  await (options.json ? printJson(plan) : print(formatPlan(plan) + formatCoverage(plan.coverage)))
-  return findPlanFailure(plan, options) === undefined ? 0 : 1
+  await (options.json ? printJson(plan) : print(formatPlan(plan) + formatWarmCoverage(plan.coverage)))
+  return findWarmPlanFailure(plan, options) === undefined ? 0 : 1
 }
 
 function formatPlan({ items, bytes, unknownSizes }: WarmPlan): string {
-  const count = (expected: PlannedItem['outcome']) => items.filter(({ outcome }) => outcome === expected).length
+  const count = (expected: WarmPlanItem['outcome']) => items.filter(({ outcome }) => outcome === expected).length
   const rest = items.length - count('fetch') - count('held')
   const sizes = [bytes > 0 ? prettyBytes(bytes) : '', unknownSizes > 0 ? `${unknownSizes} of unknown size` : '']
   const size = sizes.filter(Boolean).join(' and ')
   const sum = `to fetch: ${count('fetch')}${size === '' ? '' : ` (${size})`}, already cached: ${count('held')}`
-  return `${new Table(planColumns).format(items)}${sum}${rest === 0 ? '' : `, unavailable: ${rest}`}\n`
+  return `${new TextTable(planColumns).format(items)}${sum}${rest === 0 ? '' : `, unavailable: ${rest}`}\n`
 }

@@ -1,4 +1,4 @@
-import type { Coverage, NotCovered } from '../../admin-api/jobs.ts'
+import type { UncoveredDependency, WarmCoverage } from '../../admin-api/jobs.ts'
 
 /** Longer lists scroll the summary away. */
 const MAX_ROOTS = 30
@@ -8,7 +8,7 @@ const MAX_GAPS = 50
  * Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. Long lists are
  * truncated only if `fullListCommand` is given.
  */
-export function formatCoverage(coverage: Coverage | undefined, fullListCommand?: string): string {
+export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListCommand?: string): string {
   if (coverage === undefined || coverage.rootCount + coverage.notCoveredCount === 0) return ''
   const { roots, rootCount, notCovered, notCoveredCount, warnings = [] } = coverage
   const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
@@ -27,7 +27,11 @@ export function formatCoverage(coverage: Coverage | undefined, fullListCommand?:
   return `${lines.join('\n')}\n`
 }
 
-function formatGaps(listed: readonly NotCovered[], count: number, fullListCommand: string | undefined): string[] {
+function formatGaps(
+  listed: readonly UncoveredDependency[],
+  count: number,
+  fullListCommand: string | undefined,
+): string[] {
   const gaps = listed.slice(0, fullListCommand === undefined ? undefined : MAX_GAPS)
   return [
     ...gaps.flatMap(({ file, line, reason, remedy }) => [

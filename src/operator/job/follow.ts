@@ -11,7 +11,7 @@ const LONGEST_PAUSE_MS = 5_000
 /** A mirror that restarts is back within this time. */
 const GIVE_UP_MS = 300_000
 
-export interface FollowOptions {
+export interface JobEventStreamOptions {
   /** On abort, the stream throws the signal's reason. */
   readonly signal: AbortSignal
   /** Called once for each outage, with its reason. */
@@ -32,10 +32,10 @@ function isFinished({ state }: Job): boolean {
  * @throws CommandError if the first connection fails (unless `isStarted`), the API rejects the request, or an outage
  *   lasts too long
  */
-export async function* followJob(
+export async function* streamJobEvents(
   client: AdminClient,
   id: string,
-  { signal, onLost, giveUpMs = GIVE_UP_MS, isStarted = false }: FollowOptions,
+  { signal, onLost, giveUpMs = GIVE_UP_MS, isStarted = false }: JobEventStreamOptions,
 ): AsyncGenerator<JobEvent, void, undefined> {
   let lastEventAt = isStarted ? performance.now() : undefined
   let pause = 0

@@ -1,18 +1,18 @@
 import cliProgress, { type MultiBar, type SingleBar } from 'cli-progress'
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
-import { printable } from '../../command-line/terminal/printable.ts'
-import { formatBar, formatBytes, formatPace } from '../../command-line/terminal/progress.ts'
-import { Rate } from '../../command-line/terminal/rate.ts'
-import type { JobDisplay } from './job-display.ts'
-import { formatItemResult, isTelling } from './progress-text.ts'
+import { sanitizeForTerminal } from '../../command-line/terminal/printable.ts'
+import { formatByteProgress, formatProgressBar, formatRateAndEta } from '../../command-line/terminal/progress.ts'
+import { TransferRateMeter } from '../../command-line/terminal/rate.ts'
+import type { JobProgressDisplay } from './job-display.ts'
+import { formatJobItemResult, isFailedOrRepaired } from './progress-text.ts'
 
 const CLEAR_REST_OF_LINE = '\u001b[K'
 
 /** Shows two bars, for items and bytes, at the bottom of the terminal. Disposal clears them. */
-export class ProgressBars implements JobDisplay {
+export class JobProgressBars implements JobProgressDisplay {
   readonly #bars: MultiBar
   readonly #both: readonly SingleBar[]
-  readonly #rate = new Rate()
+  readonly #rate = new TransferRateMeter()
   readonly #reportedItems = new Set<string>()
   #job: Job | undefined
   #isOpen = true
@@ -38,13 +38,13 @@ export class ProgressBars implements JobDisplay {
   }
 
   reportItem(item: JobItem): void {
-    if (!isTelling(item) || this.#reportedItems.has(item.item)) return
+    if (!isFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
     this.#reportedItems.add(item.item)
-    this.printMessage(formatItemResult(this.#job?.kind ?? 'warm', item))
+    this.printMessage(formatJobItemResult(this.#job?.kind ?? 'warm', item))
   }
 
   printMessage(text: string): void {
-    for (const line of printable(text).split('\n')) this.#bars.log(`${line}${CLEAR_REST_OF_LINE}\n`)
+    for (const line of sanitizeForTerminal(text).split('\n')) this.#bars.log(`${line}${CLEAR_REST_OF_LINE}\n`)
     this.#bars.update()
   }
 
@@ -59,14 +59,14 @@ export class ProgressBars implements JobDisplay {
     if (this.#job === undefined) return 'waiting for the mirror'
     const { kind, state, progress } = this.#job
     if (state === 'queued') return `${kind}: waiting for other jobs to finish`
-    return `items ${formatBar(progress.done, progress.total)} ${progress.done} of ${progress.total}`
+    return `items ${formatProgressBar(progress.done, progress.total)} ${progress.done} of ${progress.total}`
   }
 
   #formatBytes(): string {
     if (this.#job === undefined || this.#job.state === 'queued') return ''
     const { progress } = this.#job
-    const pace = formatPace(progress, this.#rate.perSecond(performance.now()))
-    const bar = formatBar(progress.bytes, progress.totalBytes ?? 0)
-    return `bytes ${bar} ${formatBytes(progress)}${pace === '' ? '' : `, ${pace}`}`
+    const pace = formatRateAndEta(progress, this.#rate.perSecond(performance.now()))
+    const bar = formatProgressBar(progress.bytes, progress.totalBytes ?? 0)
+    return `bytes ${bar} ${formatByteProgress(progress)}${pace === '' ? '' : `, ${pace}`}`
   }
 }

@@ -1,9 +1,9 @@
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
-import { note } from '../../command-line/terminal/output.ts'
-import { formatBytes, formatPace } from '../../command-line/terminal/progress.ts'
-import { Rate } from '../../command-line/terminal/rate.ts'
-import type { JobDisplay } from './job-display.ts'
-import { formatItemResult, isTelling } from './progress-text.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import { formatByteProgress, formatRateAndEta } from '../../command-line/terminal/progress.ts'
+import { TransferRateMeter } from '../../command-line/terminal/rate.ts'
+import type { JobProgressDisplay } from './job-display.ts'
+import { formatJobItemResult, isFailedOrRepaired } from './progress-text.ts'
 
 const MIN_INTERVAL_MS = 1_000
 const MAX_INTERVAL_MS = 10_000
@@ -12,18 +12,18 @@ const MAX_INTERVAL_MS = 10_000
  * Shows progress as plain lines, for logs. The interval grows from one second to ten, so that a long job does not flood
  * the log. No line is repeated within ten seconds. Failures and repairs are shown immediately.
  */
-export class ProgressLines implements JobDisplay {
+export class JobProgressLines implements JobProgressDisplay {
   readonly #now: () => number
   readonly #write: (line: string) => void
   readonly #startedAt: number
-  readonly #rate = new Rate()
+  readonly #rate = new TransferRateMeter()
   readonly #reportedItems = new Set<string>()
   #kind: Job['kind'] = 'warm'
   #lastAt: number
   #lastLine = ''
 
   /** `now` returns milliseconds. `write` receives one line per call. */
-  constructor(now: () => number = () => performance.now(), write: (line: string) => void = note) {
+  constructor(now: () => number = () => performance.now(), write: (line: string) => void = printNotice) {
     this.#now = now
     this.#write = write
     this.#startedAt = now()
@@ -44,9 +44,9 @@ export class ProgressLines implements JobDisplay {
   }
 
   reportItem(item: JobItem): void {
-    if (!isTelling(item) || this.#reportedItems.has(item.item)) return
+    if (!isFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
     this.#reportedItems.add(item.item)
-    this.#write(formatItemResult(this.#kind, item))
+    this.#write(formatJobItemResult(this.#kind, item))
   }
 
   printMessage(text: string): void {
@@ -59,8 +59,8 @@ export class ProgressLines implements JobDisplay {
     if (state === 'queued') return `${kind}: waiting for other jobs to finish`
     const parts = [
       `${progress.done} of ${progress.total} items`,
-      formatBytes(progress),
-      formatPace(progress, this.#rate.perSecond(now)),
+      formatByteProgress(progress),
+      formatRateAndEta(progress, this.#rate.perSecond(now)),
     ]
     return `${kind}: ${parts.filter((part) => part !== '').join(', ')}`
   }

@@ -1,9 +1,9 @@
-import type { Job, JobItem, JobOutcome } from '../../admin-api/jobs.ts'
+import type { Job, JobItem, JobItemOutcome } from '../../admin-api/jobs.ts'
 
 /** The operations that have an outcome for each item. */
-export type Work = Job['kind'] | 'import'
+export type JobOrImportKind = Job['kind'] | 'import'
 
-const OUTCOME_LABELS: Readonly<Record<Work, Readonly<Record<JobOutcome, string>>>> = {
+const OUTCOME_LABELS: Readonly<Record<JobOrImportKind, Readonly<Record<JobItemOutcome, string>>>> = {
   warm: {
     done: 'fetched',
     held: 'already cached',
@@ -27,16 +27,20 @@ const OUTCOME_LABELS: Readonly<Record<Work, Readonly<Record<JobOutcome, string>>
   },
 }
 
-export function isBad(outcome: JobOutcome | null): boolean {
+export function isFailedOutcome(outcome: JobItemOutcome | null): boolean {
   return outcome === 'notPublished' || outcome === 'refused' || outcome === 'failed'
 }
 
-export function isTelling({ outcome, reason }: JobItem): boolean {
-  return isBad(outcome) || (outcome === 'done' && reason !== undefined)
+export function isFailedOrRepaired({ outcome, reason }: JobItem): boolean {
+  return isFailedOutcome(outcome) || (outcome === 'done' && reason !== undefined)
 }
 
 /** For example, `33 fetched, 5 already cached, 2 failed`. */
-export function formatOutcomes({ kind, state, outcomes }: Pick<Job, 'state' | 'outcomes'> & { kind: Work }): string {
+export function formatOutcomeCounts({
+  kind,
+  state,
+  outcomes,
+}: Pick<Job, 'state' | 'outcomes'> & { kind: JobOrImportKind }): string {
   const labels = OUTCOME_LABELS[kind]
   const order = ['done', 'held', 'notPublished', 'refused', 'failed'] as const
   const parts = order.flatMap((outcome) => (outcomes[outcome] > 0 ? `${outcomes[outcome]} ${labels[outcome]}` : []))
@@ -45,7 +49,10 @@ export function formatOutcomes({ kind, state, outcomes }: Pick<Job, 'state' | 'o
 }
 
 /** One line with the item, its outcome and the reason. */
-export function formatItemResult(kind: Work, { item, outcome, reason, code }: Omit<JobItem, 'bytes'>): string {
+export function formatJobItemResult(
+  kind: JobOrImportKind,
+  { item, outcome, reason, code }: Omit<JobItem, 'bytes'>,
+): string {
   const what = outcome === null ? 'not decided' : OUTCOME_LABELS[kind][outcome]
   const why = reason === undefined ? '' : `: ${reason.replaceAll('\n', ' ')}`
   return `${item}: ${what}${why}${code === undefined ? '' : ` (${code})`}`

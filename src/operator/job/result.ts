@@ -3,9 +3,9 @@ import { findJobFailure } from '../../admin-api/job-failure.ts'
 import type { Job } from '../../admin-api/jobs.ts'
 import type { ExitCode } from '../../command-line/command-error.ts'
 import { formatSeconds } from '../../command-line/terminal/age.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
-import { formatCoverage } from './coverage-text.ts'
-import { formatItemResult, formatOutcomes } from './progress-text.ts'
+import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { formatWarmCoverage } from './coverage-text.ts'
+import { formatJobItemResult, formatOutcomeCounts } from './progress-text.ts'
 import type { FinishedJob } from './watch.ts'
 
 /** A longer list would scroll the summary away. `jobs show` lists everything. */
@@ -16,20 +16,20 @@ const MAX_SHOWN = 50
  * its failed items. Returns the exit code.
  * @throws CommandError if the output cannot be written
  */
-export async function printResult(
+export async function printJobResult(
   finished: FinishedJob,
   { json, details = '' }: { readonly json: boolean; readonly details?: string },
 ): Promise<ExitCode> {
   const { job, failedItems, isInterrupted } = finished
-  const coverage = formatCoverage(job.coverage, `terramirror jobs show ${job.id}`)
+  const coverage = formatWarmCoverage(job.coverage, `terramirror jobs show ${job.id}`)
   await (json
     ? printJson({ ...job, items: failedItems, next: null })
     : print(formatResult(finished) + details + coverage))
-  return isInterrupted ? 130 : jobExitCode(job)
+  return isInterrupted ? 130 : getJobExitCode(job)
 }
 
 /** 0 if the job is done and no item failed, apart from optional ones. */
-export function jobExitCode(job: Job): ExitCode {
+export function getJobExitCode(job: Job): ExitCode {
   return findJobFailure(job) === undefined ? 0 : 1
 }
 
@@ -41,9 +41,9 @@ function formatResult({ job, failedItems: failures }: FinishedJob): string {
   const seconds = (Date.parse(finishedAt ?? '') - Date.parse(startedAt ?? '')) / 1000
   const span = Number.isNaN(seconds) ? '' : ` in ${formatSeconds(seconds)}`
   const lines = [
-    `${kind} ${state}${span}: ${formatOutcomes(job)}; ${prettyBytes(progress.bytes)}`,
+    `${kind} ${state}${span}: ${formatOutcomeCounts(job)}; ${prettyBytes(progress.bytes)}`,
     ...(reason === undefined ? [] : [reason]),
-    ...remaining.slice(0, MAX_SHOWN).map((item) => `  ${formatItemResult(kind, item)}`),
+    ...remaining.slice(0, MAX_SHOWN).map((item) => `  ${formatJobItemResult(kind, item)}`),
   ]
   if (remaining.length > MAX_SHOWN) {
     lines.push(`  and ${remaining.length - MAX_SHOWN} more: terramirror jobs show ${id} --outcome failed --all`)
@@ -55,8 +55,8 @@ function formatResult({ job, failedItems: failures }: FinishedJob): string {
  * Prints only the job's ID, for scripts, or the job as JSON.
  * @throws CommandError if the output cannot be written
  */
-export async function printStarted(job: Job, { json }: { readonly json: boolean }): Promise<void> {
+export async function printDetachedJob(job: Job, { json }: { readonly json: boolean }): Promise<void> {
   if (json) return printJson(job)
   await print(`${job.id}\n`)
-  note(`the job runs in the background: terramirror jobs watch ${job.id}`)
+  printNotice(`the job runs in the background: terramirror jobs watch ${job.id}`)
 }

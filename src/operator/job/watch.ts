@@ -1,14 +1,14 @@
 import { Job, type JobItem, JobWithItems } from '../../admin-api/jobs.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { Interruption } from '../../command-line/interruption.ts'
-import { note } from '../../command-line/terminal/output.ts'
+import { InterruptHandler } from '../../command-line/interruption.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
-import { followJob } from './follow.ts'
-import type { JobDisplay } from './job-display.ts'
-import { ProgressBars } from './progress-bars.ts'
-import { ProgressLines } from './progress-lines.ts'
+import { streamJobEvents } from './follow.ts'
+import type { JobProgressDisplay } from './job-display.ts'
+import { JobProgressBars } from './progress-bars.ts'
+import { JobProgressLines } from './progress-lines.ts'
 
-export interface WatchOptions {
+export interface WatchJobOptions {
   /** Do not show progress. */
   readonly quiet: boolean
   /** Whether the first Ctrl-C cancels the job and waits for it to end, or leaves it running. */
@@ -27,7 +27,7 @@ export interface FinishedJob {
  * Shows a job's progress on standard error until it finishes, and then fetches the failed items.
  * @throws the same errors as `streamJobEvents`, or CommandError with exit code 130 if the user stops watching
  */
-export async function watchJob(client: AdminClient, id: string, options: WatchOptions): Promise<FinishedJob> {
+export async function watchJob(client: AdminClient, id: string, options: WatchJobOptions): Promise<FinishedJob> {
   using display = openDisplay(options)
   const cancel = () => {
     display.printMessage(`cancelling job ${id}; press Ctrl-C again to stop waiting`)
@@ -35,7 +35,7 @@ export async function watchJob(client: AdminClient, id: string, options: WatchOp
       .request({ method: 'DELETE', path: ['jobs', id], schema: Job })
       .catch((error: CommandError) => display.printMessage(`it could not be cancelled: ${error.message}`))
   }
-  using interrupts = options.onInterrupt === 'cancel' ? new Interruption(cancel) : new Interruption()
+  using interrupts = options.onInterrupt === 'cancel' ? new InterruptHandler(cancel) : new InterruptHandler()
   // Only the command that started a job cancels it.
   const isStarted = options.onInterrupt === 'cancel'
   const job = await showJob(client, id, { display, signal: interrupts.signal, isStarted })
@@ -50,12 +50,15 @@ export async function watchJob(client: AdminClient, id: string, options: WatchOp
 async function showJob(
   client: AdminClient,
   id: string,
-  { display, ...how }: { readonly display: JobDisplay; readonly signal: AbortSignal; readonly isStarted: boolean },
+  {
+    display,
+    ...how
+  }: { readonly display: JobProgressDisplay; readonly signal: AbortSignal; readonly isStarted: boolean },
 ): Promise<Job> {
   let last: Job | undefined
   try {
     const onLost = (reason: string) => display.printMessage(`${reason}; trying again`)
-    for await (const { event, data } of followJob(client, id, { ...how, onLost })) {
+    for await (const { event, data } of streamJobEvents(client, id, { ...how, onLost })) {
       if (event === 'item') display.reportItem(data)
       else display.update(data)
       if (event === 'job') last = data
@@ -79,13 +82,15 @@ async function listFailedItems(client: AdminClient, id: string): Promise<JobItem
 }
 
 /** Bars on a terminal, and plain lines elsewhere. A quiet display shows only messages. */
-function openDisplay({ quiet }: WatchOptions): JobDisplay {
+function openDisplay({ quiet }: WatchJobOptions): JobProgressDisplay {
   if (quiet)
     return {
       update: () => undefined,
       reportItem: () => undefined,
-      printMessage: note,
+      printMessage: printNotice,
       [Symbol.dispose]: () => undefined,
     }
-  return process.stderr.isTTY && process.env.TERM !== 'dumb' ? new ProgressBars(process.stderr) : new ProgressLines()
+  return process.stderr.isTTY && process.env.TERM !== 'dumb'
+    ? new JobProgressBars(process.stderr)
+    : new JobProgressLines()
 }

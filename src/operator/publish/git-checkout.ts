@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 
 /** What git knows about a directory, including its submodules. Paths are relative to that directory. */
-export interface Checkout {
+export interface GitCheckoutStatus {
   /** A submodule that is not checked out is one path that ends in a slash. */
   readonly tracked: readonly string[]
   /** Neither tracked nor ignored. A repository that is not a submodule is one path that ends in a slash. */
@@ -36,8 +36,8 @@ const MAX_OUTPUT_BYTES = 200_000_000
 const SUBMODULE_MODE = '160000'
 
 /** @throws Error with git's reason, if git is missing or does not read the repository */
-export function readCheckout(directory: string): Promise<Checkout> {
-  return readIndex({ cwd: directory }, readCheckout)
+export function readGitCheckoutStatus(directory: string): Promise<GitCheckoutStatus> {
+  return readIndex({ cwd: directory }, readGitCheckoutStatus)
 }
 
 /**
@@ -45,18 +45,18 @@ export function readCheckout(directory: string): Promise<Checkout> {
  * only the index, from an empty repository, so `changed` and `converted` are empty.
  * @throws Error if git fails
  */
-export async function readUntrustedCheckout(directory: string, workTree = directory): Promise<Checkout> {
+export async function readUntrustedCheckoutStatus(directory: string, workTree = directory): Promise<GitCheckoutStatus> {
   await using empty = await mkdtempDisposable(join(tmpdir(), 'terramirror-git-'))
   await run({ cwd: empty.path }, ['init', '--bare', '--template='])
   const own = await run({ cwd: empty.path }, ['rev-parse', '--resolve-git-dir', resolve(workTree, '.git')])
   const env = { GIT_DIR: empty.path, GIT_WORK_TREE: resolve(workTree), GIT_INDEX_FILE: join(own.trimEnd(), 'index') }
-  return await readIndex({ cwd: directory, env }, readUntrustedCheckout)
+  return await readIndex({ cwd: directory, env }, readUntrustedCheckoutStatus)
 }
 
 async function readIndex(
   context: GitContext,
-  readSubmodule: (directory: string) => Promise<Checkout>,
-): Promise<Checkout> {
+  readSubmodule: (directory: string) => Promise<GitCheckoutStatus>,
+): Promise<GitCheckoutStatus> {
   const index = await git(context, ['ls-files', '--stage', '-v'])
   const parsePath = (line: string): string => line.slice(line.indexOf('\t') + 1)
   // A line is `STATUS MODE OBJECT STAGE\tPATH`.
@@ -85,7 +85,7 @@ async function readIndex(
     else if (!existsSync(join(context.cwd, path, '.git'))) checkout.tracked.push(`${path}/`)
     else {
       const inner = await readSubmodule(join(context.cwd, path))
-      for (const key of Object.keys(inner) as (keyof Checkout)[]) {
+      for (const key of Object.keys(inner) as (keyof GitCheckoutStatus)[]) {
         checkout[key] = checkout[key].concat(inner[key].map((each) => `${path}/${each}`))
       }
     }
@@ -97,7 +97,7 @@ async function readIndex(
  * Compares the tag with the commit `until`, or else with the files on disk.
  * @throws Error if git fails
  */
-export function findChanges(cwd: string, tag: string, ...until: string[]): Promise<string[]> {
+export function listFilesChangedSinceTag(cwd: string, tag: string, ...until: string[]): Promise<string[]> {
   const options = ['--name-only', '--no-renames', '--relative', '--ignore-submodules=untracked']
   return git({ cwd }, ['diff', ...options, `refs/tags/${tag}`, ...until, '--'])
 }
@@ -107,7 +107,10 @@ export function findChanges(cwd: string, tag: string, ...until: string[]): Promi
  * Ignores tags that name another directory.
  * @throws Error if git fails
  */
-export async function findTags(cwd: string, { name, version }: { name: string; version: string }): Promise<string[]> {
+export async function findGitTagsForVersion(
+  cwd: string,
+  { name, version }: { name: string; version: string },
+): Promise<string[]> {
   const listed = (await run({ cwd }, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
   const tags = listed.filter((tag) => tag !== '' && !/\d\.?$/.test(tag.slice(0, -version.length)))
   if (tags.length === 0) return []
@@ -126,7 +129,7 @@ export async function findTags(cwd: string, { name, version }: { name: string; v
 }
 
 /** @throws Error if git fails */
-export async function hasTags(cwd: string): Promise<boolean> {
+export async function hasGitTags(cwd: string): Promise<boolean> {
   return (await run({ cwd }, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
 }
 

@@ -1,12 +1,14 @@
 import { posix } from 'node:path'
 import ignore from 'ignore'
-import { wrongUse } from '../../command-line/command-error.ts'
+import { usageError } from '../../command-line/command-error.ts'
 
 /** Takes the relative path of a file, or that of a directory with a final slash. */
-export type Matcher = (path: string) => boolean
+export type FilePathMatcher = (path: string) => boolean
 
 /** Matches as git would with these `.gitignore` files. Each directory ends in a slash, or is empty for the top. */
-export function gitignoreMatcher(files: readonly (readonly [directory: string, text: string])[]): Matcher {
+export function createGitignoreMatcher(
+  files: readonly (readonly [directory: string, text: string])[],
+): FilePathMatcher {
   const rules = ignore({ ignorecase: false, allowRelativePaths: true })
   // The last rule wins, and a deeper file overrides those above it.
   for (const [directory, text] of files.toSorted(([a], [b]) => a.length - b.length)) {
@@ -27,17 +29,17 @@ export function gitignoreMatcher(files: readonly (readonly [directory: string, t
  * cover the files in `test/`, which go-slug uploads although no one intends that.
  * @throws CommandError (usage)
  */
-export function terraformignoreMatcher(text: string): Matcher {
+export function createTerraformignoreMatcher(text: string): FilePathMatcher {
   const rules = text.split('\n').flatMap((line, index) => {
     const [, negation, pattern = ''] = /^(!?)(.*)$/s.exec(line.trim().normalize()) ?? []
     if (pattern === '' || line.trim().startsWith('#')) return []
     try {
       return { excludes: negation === '', expression: compile(pattern) }
     } catch {
-      throw wrongUse(`.terraformignore:${index + 1}: ${line.trim()} is not a valid pattern`)
+      throw usageError(`.terraformignore:${index + 1}: ${line.trim()} is not a valid pattern`)
     }
   })
-  const matches: Matcher = (path) => {
+  const matches: FilePathMatcher = (path) => {
     const rule = rules.findLast(({ expression }) => expression.test(path))
     return (
       rule?.excludes ?? (path.includes('/') && matches(path.endsWith('/') ? path.slice(0, -1) : posix.dirname(path)))

@@ -1,25 +1,25 @@
 import { Readable } from 'node:stream'
 import { isMirrorError } from '../../base/errors.ts'
-import { firstPiece } from '../../base/files/first-piece.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { checkModule, isModuleFile } from '../../terraform/hcl/module-check.ts'
-import { joinPath, parentOf } from '../../terraform/hcl/source-tree.ts'
-import { layOutTree } from '../../terraform/module-archive/tree-layout.ts'
-import { MAX_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
-import { findEnclosingPath } from '../../terraform/protocol/release-files.ts'
+import { readFirstChunk } from '../../base/files/first-piece.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { checkModulePackage, isModuleFile } from '../../terraform/hcl/module-check.ts'
+import { getParentPath, joinSourcePath } from '../../terraform/hcl/source-tree.ts'
+import { flattenModuleTree } from '../../terraform/module-archive/tree-layout.ts'
+import { MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
+import { findCommonDirectoryPrefix } from '../../terraform/protocol/release-files.ts'
 import {
-  type ModuleOptions,
-  naming,
-  type Patterns,
-  patternMatcher,
-  REASONS,
-  type Selection,
-  selectFiles,
-  withDirectories,
+  createIncludeExcludeMatcher,
+  FILE_EXCLUSION_REASONS,
+  formatPathListMessage,
+  listPathPrefixes,
+  type ModuleFileSelection,
+  type ModulePublishOptions,
+  type PublishFilePatterns,
+  selectFilesToPublish,
 } from './module-selection.ts'
-import { LIMITS, type ModuleEntry, openModuleSource } from './module-source.ts'
-import { findUses } from './module-use.ts'
-import { type LeftOut, type Release, type ReleaseContent, reading } from './release.ts'
+import { LOCAL_UNPACK_LIMITS, type LocalModuleEntry, openModuleDirectoryOrArchive } from './module-source.ts'
+import { findFilesReferencedByModule } from './module-use.ts'
+import { type ExcludedPath, type FileToPublish, type ReleaseToPublish, wrapFileReadError } from './release.ts'
 
 /** Every version of the mirror strips a directory that encloses all files. This file, next to it, prevents that. */
 const TOP_MARKER = '.terramirror-keep'
@@ -32,29 +32,35 @@ const ABSENT = 'is not checked out. Run git submodule update --init or git spars
  * Selects and checks the files of a module's directory or archive. They can be read until `resources` is disposed of.
  * @throws CommandError
  */
-export async function readModuleRelease(
+export async function prepareModuleUpload(
   [path = '', ...others]: readonly string[],
-  options: ModuleOptions,
+  options: ModulePublishOptions,
   resources: AsyncDisposableStack,
-): Promise<Release> {
-  if (others.length > 0) throw wrongUse('a module is one directory or one archive')
+): Promise<ReleaseToPublish> {
+  if (others.length > 0) throw usageError('a module is one directory or one archive')
   try {
     return await readRelease(path, options, resources)
   } catch (error) {
-    if (isMirrorError(error) && error.is('MODULE_INVALID')) throw wrongUse(`${path}: ${error.fields.reason}`)
-    if (error instanceof Error && 'syscall' in error) return await reading(path, Promise.reject(error))
+    if (isMirrorError(error) && error.is('MODULE_INVALID')) throw usageError(`${path}: ${error.fields.reason}`)
+    if (error instanceof Error && 'syscall' in error) return await wrapFileReadError(path, Promise.reject(error))
     throw error
   }
 }
 
-async function readRelease(root: string, options: ModuleOptions, resources: AsyncDisposableStack): Promise<Release> {
-  const source = await openModuleSource(root, resources)
+async function readRelease(
+  root: string,
+  options: ModulePublishOptions,
+  resources: AsyncDisposableStack,
+): Promise<ReleaseToPublish> {
+  const source = await openModuleDirectoryOrArchive(root, resources)
   if (source.entries.length === 0) throw new CommandError(`${root} has no files`)
-  const selection = await selectFiles(source, options)
+  const selection = await selectFilesToPublish(source, options)
   const reasons = new Map(source.entries.map(({ path }) => [path, selection.reasonToLeaveOut(path)]))
   const chosen = selection.entries.filter(({ path }) => reasons.get(path) === undefined)
-  const isAbsent = (path: string) => withDirectories(`${path}/`).some((each) => selection.absent.includes(each))
-  const dangling = chosen.filter((each) => each.kind === 'link' && isAbsent(joinPath(parentOf(each.path), each.target)))
+  const isAbsent = (path: string) => listPathPrefixes(`${path}/`).some((each) => selection.absent.includes(each))
+  const dangling = chosen.filter(
+    (each) => each.kind === 'link' && isAbsent(joinSourcePath(getParentPath(each.path), each.target)),
+  )
   const { files, errors } = layOut(chosen.filter((each) => !dangling.includes(each)))
   const absent = [
     ...selection.absent.filter((path) => selection.reasonToLeaveOut(path) === undefined),
@@ -69,9 +75,9 @@ async function readRelease(root: string, options: ModuleOptions, resources: Asyn
     ...reportUndecidedFiles(leftOut, findings.used, options.strict),
   ]
   const known = [...reasons.keys(), ...selection.absent]
-  const unmatched = (option: keyof Patterns): string[] =>
+  const unmatched = (option: keyof PublishFilePatterns): string[] =>
     options[option]
-      .filter((pattern) => !pattern.startsWith('!') && !known.some(patternMatcher([pattern])))
+      .filter((pattern) => !pattern.startsWith('!') && !known.some(createIncludeExcludeMatcher([pattern])))
       .map((pattern) => `--${option} ${pattern} matches no file. Patterns are relative to the module.`)
   return {
     files,
@@ -95,58 +101,61 @@ async function readRelease(root: string, options: ModuleOptions, resources: Asyn
 
 /** A file that is left out or damaged is an error if the module may use it. */
 async function checkFiles(
-  files: Release['files'],
+  files: ReleaseToPublish['files'],
   {
     selection,
     reasons,
     absent,
-  }: { selection: Selection; reasons: ReadonlyMap<string, string | undefined>; absent: readonly string[] },
+  }: { selection: ModuleFileSelection; reasons: ReadonlyMap<string, string | undefined>; absent: readonly string[] },
 ) {
   const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
   const missing = [...leftOut.map((path) => path.replace(/\/$/, '')), ...absent]
-  const module = await checkModule(files, { leftOut: missing })
+  const module = await checkModulePackage(files, { leftOut: missing })
   const faults = new Map([...absent.map((path) => [path, ABSENT] as const), ...(await findLfsPointersAndCrlf(files))])
   const damaged = new Set(faults.keys())
-  const uses = await findUses(await module.listTexts(), { files, missing, damaged })
+  const uses = await findFilesReferencedByModule(await module.listTexts(), { files, missing, damaged })
   const mentioned: string[] = []
   for (const path of leftOut) {
     const gitReason = selection.gitReasonToLeaveOut(path)
     // Excluding a file that git would leave out anyway confirms that the module works without it.
-    const isConfirmed = reasons.get(path) === REASONS.excluded && gitReason !== undefined
+    const isConfirmed = reasons.get(path) === FILE_EXCLUSION_REASONS.excluded && gitReason !== undefined
     if (reasons.get(path) === gitReason) faults.set(path, UNVERSIONED)
     else if (uses.get(path)?.isNeeded && !isConfirmed) faults.set(path, 'is left out. Add it with --include.')
-    else if (uses.has(path) && reasons.get(path) === REASONS.terraformignore) mentioned.push(path)
+    else if (uses.has(path) && reasons.get(path) === FILE_EXCLUSION_REASONS.terraformignore) mentioned.push(path)
   }
   const hasRoot = [...files.keys()].some((path) => isModuleFile(path) && !path.includes('/'))
   const findReferrer = (path: string): string | undefined => {
     const isConfiguration = path.endsWith('/')
       ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
-      : isModuleFile(path) && module.isCallable(parentOf(path), damaged.has(path))
+      : isModuleFile(path) && module.isCallable(getParentPath(path), damaged.has(path))
     return isConfiguration ? 'Terraform' : uses.get(path)?.location
   }
   const errors = [...module.errors]
   const strictErrors: string[] = []
   for (const [fault, all] of Map.groupBy(faults.keys(), (path) => faults.get(path))) {
     for (const [referrer, [path, ...more]] of Map.groupBy(all, findReferrer)) {
-      const others = naming('The same applies to', more)
+      const others = formatPathListMessage('The same applies to', more)
       if (referrer !== undefined) errors.push([`${referrer} may use ${path}, which ${fault}`, ...others].join(' '))
       else if (fault !== UNVERSIONED) strictErrors.push([`${path} ${fault}`, ...others].join(' '))
     }
   }
-  const used = new Set([...faults.keys()].filter(findReferrer).flatMap(withDirectories))
+  const used = new Set([...faults.keys()].filter(findReferrer).flatMap(listPathPrefixes))
   const warnings = [...Map.groupBy(mentioned, (path) => uses.get(path)?.location)].flatMap(([location, paths]) =>
-    naming(`${location} may use files that .terraformignore leaves out (see --include)`, paths),
+    formatPathListMessage(`${location} may use files that .terraformignore leaves out (see --include)`, paths),
   )
   return { errors, strictErrors, used, warnings: [...module.warnings, ...warnings] }
 }
 
 /** Reports files that are left out without an explicit decision. Never suggests publishing a secret. */
-function reportUndecidedFiles(leftOut: readonly LeftOut[], used: ReadonlySet<string>, strict: boolean): string[] {
+function reportUndecidedFiles(leftOut: readonly ExcludedPath[], used: ReadonlySet<string>, strict: boolean): string[] {
   const having = (...some: string[]) => leftOut.filter(({ reason }) => some.includes(reason)).map(({ path }) => path)
-  const unversioned = having(REASONS.ignored, REASONS.untracked)
+  const unversioned = having(FILE_EXCLUSION_REASONS.ignored, FILE_EXCLUSION_REASONS.untracked)
   if (!strict)
-    return naming('These files are not in git, so they are left out (see --include and --exclude)', unversioned)
-  const all = [...unversioned.filter((path) => !used.has(path)), ...having(REASONS.secret)]
+    return formatPathListMessage(
+      'These files are not in git, so they are left out (see --include and --exclude)',
+      unversioned,
+    )
+  const all = [...unversioned.filter((path) => !used.has(path)), ...having(FILE_EXCLUSION_REASONS.secret)]
   const quote = (path: string) => `'/${path.replaceAll(/[\\*?[\]]| $/g, '\\$&').replaceAll("'", "'\\''")}'`
   const offer = (text: string, option: string, paths: readonly string[]) =>
     paths.length === 0 ? [] : [`${text}, add:\n  ${paths.map((path) => `${option} ${quote(path)}`).join(' ')}`]
@@ -166,11 +175,12 @@ function reportUndecidedFiles(leftOut: readonly LeftOut[], used: ReadonlySet<str
 }
 
 /** Replaces links with their targets, as the mirror would. */
-function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseContent>; errors: string[] } {
+function layOut(entries: readonly LocalModuleEntry[]): { files: Map<string, FileToPublish>; errors: string[] } {
   const usable = entries.filter((entry) => entry.kind !== 'other')
-  const layout = usable.length > 0 ? layOutTree(usable, { limits: LIMITS, stripTopDirectory: false }) : undefined
-  const files = new Map<string, ReleaseContent>()
-  if (findEnclosingPath([...(layout?.files.keys() ?? [])]) !== '') {
+  const layout =
+    usable.length > 0 ? flattenModuleTree(usable, { limits: LOCAL_UNPACK_LIMITS, stripTopDirectory: false }) : undefined
+  const files = new Map<string, FileToPublish>()
+  if (findCommonDirectoryPrefix([...(layout?.files.keys() ?? [])]) !== '') {
     files.set(TOP_MARKER, { size: 0, executable: false, read: () => Readable.from([]) })
   }
   for (const [path, { content: read, ...file }] of layout?.files ?? []) files.set(path, { ...file, read })
@@ -184,11 +194,11 @@ function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseCo
 }
 
 /** By default, CI systems check out the pointers of Git LFS, and Git for Windows converts line endings. */
-async function findLfsPointersAndCrlf(files: ReadonlyMap<string, ReleaseContent>): Promise<Map<string, string>> {
+async function findLfsPointersAndCrlf(files: ReadonlyMap<string, FileToPublish>): Promise<Map<string, string>> {
   const faults = new Map<string, string>()
   for (const [path, { size, executable, read }] of files) {
-    const beginning = (await firstPiece(read())).toString()
-    const isPointer = size < MAX_POINTER_BYTES && parseLfsPointer(beginning) !== undefined
+    const beginning = (await readFirstChunk(read())).toString()
+    const isPointer = size < MAX_LFS_POINTER_BYTES && parseLfsPointer(beginning) !== undefined
     if (isPointer) faults.set(path, 'is only a Git LFS pointer. Run git lfs pull.')
     if ((executable ? /^#!.*\r\n/ : /^#!.*\b(?:ba)?sh\b.*\r\n/).test(beginning)) {
       faults.set(
@@ -201,17 +211,17 @@ async function findLfsPointersAndCrlf(files: ReadonlyMap<string, ReleaseContent>
 }
 
 /** Names a directory instead of its files if all are left out for one reason. */
-function summarize(reasons: ReadonlyMap<string, string | undefined>): LeftOut[] {
+function summarize(reasons: ReadonlyMap<string, string | undefined>): ExcludedPath[] {
   const shared = new Map<string, string | undefined>()
   for (const [path, reason] of reasons) {
-    for (const each of withDirectories(path))
+    for (const each of listPathPrefixes(path))
       shared.set(each, shared.has(each) && shared.get(each) !== reason ? undefined : reason)
   }
-  const leftOut = new Map<string, LeftOut>()
+  const leftOut = new Map<string, ExcludedPath>()
   for (const [file, reason] of reasons) {
     if (reason === undefined) continue
-    const path = withDirectories(file).find((each) => shared.get(each) === reason) ?? file
-    leftOut.set(path, { path, reason, isRoutine: reason === REASONS.working })
+    const path = listPathPrefixes(file).find((each) => shared.get(each) === reason) ?? file
+    leftOut.set(path, { path, reason, isRoutine: reason === FILE_EXCLUSION_REASONS.working })
   }
   return [...leftOut.values()]
 }

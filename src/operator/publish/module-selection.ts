@@ -3,21 +3,28 @@ import { join, posix, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
-import { textOf } from '../../command-line/text-files.ts'
+import { decodeTextFile } from '../../command-line/text-files.ts'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
-import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type Checkout, findChanges, findTags, hasTags, readCheckout, readUntrustedCheckout } from './git-checkout.ts'
-import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
-import type { ModuleEntry, ModuleSource } from './module-source.ts'
-import { reading } from './release.ts'
+import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
+import {
+  findGitTagsForVersion,
+  type GitCheckoutStatus,
+  hasGitTags,
+  listFilesChangedSinceTag,
+  readGitCheckoutStatus,
+  readUntrustedCheckoutStatus,
+} from './git-checkout.ts'
+import { createGitignoreMatcher, createTerraformignoreMatcher, type FilePathMatcher } from './ignore-rules.ts'
+import type { LocalModuleEntry, LocalModuleSource } from './module-source.ts'
+import { wrapFileReadError } from './release.ts'
 
 /** `--include` and `--exclude`, in the syntax of `.gitignore`. */
-export interface Patterns {
+export interface PublishFilePatterns {
   readonly include: readonly string[]
   readonly exclude: readonly string[]
 }
 
-export interface ModuleOptions extends Patterns {
+export interface ModulePublishOptions extends PublishFilePatterns {
   /** The name in the module's address. */
   readonly name: string
   readonly version: string
@@ -25,7 +32,7 @@ export interface ModuleOptions extends Patterns {
 }
 
 /** Why a file is left out, as the user reads it. */
-export const REASONS = {
+export const FILE_EXCLUSION_REASONS = {
   working: 'state or working file',
   excluded: '--exclude',
   terraformignore: '.terraformignore',
@@ -35,13 +42,13 @@ export const REASONS = {
 } as const
 
 /** Decides which files of a source are published. */
-export interface Selection {
+export interface ModuleFileSelection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
   /** Like `reasonToLeaveOut`, but considers only git. */
   gitReasonToLeaveOut(path: string): string | undefined
   /** The entries of the source, with the links, executable files and line endings that git has. */
-  readonly entries: readonly ModuleEntry[]
+  readonly entries: readonly LocalModuleEntry[]
   /** The tracked paths that are not checked out. */
   readonly absent: readonly string[]
   readonly errors: readonly string[]
@@ -52,13 +59,13 @@ export interface Selection {
 
 /** The git status of a source's files. */
 interface GitView {
-  readonly isTracked: Matcher
+  readonly isTracked: FilePathMatcher
   /** The tracked files that nobody has changed or deleted. */
   readonly expected?: readonly string[]
-  readonly checkout?: Checkout
+  readonly checkout?: GitCheckoutStatus
   /** Messages about checks that git could not perform. */
   readonly strictErrors?: readonly string[]
-  readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
+  readonly reasonToLeaveOut: ModuleFileSelection['reasonToLeaveOut']
   readonly warnings: readonly string[]
 }
 
@@ -76,21 +83,26 @@ const SECRET = new RegExp(
 const MAX_NAMED = 10
 
 /** Reads the ignore files of a source, and queries git about a directory. @throws CommandError */
-export async function selectFiles(source: ModuleSource, options: ModuleOptions): Promise<Selection> {
+export async function selectFilesToPublish(
+  source: LocalModuleSource,
+  options: ModulePublishOptions,
+): Promise<ModuleFileSelection> {
   const { include, exclude } = options
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
-  const isInTerraformignore = terraformignoreMatcher(rules)
+  const isInTerraformignore = createTerraformignoreMatcher(rules)
   const git = await queryGit(source)
-  const isIncluded = patternMatcher(include)
-  const isExcluded = patternMatcher(exclude)
+  const isIncluded = createIncludeExcludeMatcher(include)
+  const isExcluded = createIncludeExcludeMatcher(exclude)
   // Including a directory does not include the secrets in it.
-  const isNamed = patternMatcher(include.map((each) => posix.basename(each)).filter((name) => /\w/.test(name)))
+  const isNamed = createIncludeExcludeMatcher(
+    include.map((each) => posix.basename(each)).filter((name) => /\w/.test(name)),
+  )
   const reasonToLeaveOut = (path: string): string | undefined => {
-    if (path.split('/').some(isWorkingFile)) return REASONS.working
-    if (isExcluded(path)) return REASONS.excluded
-    const secret = SECRET.test(path) && !git.isTracked(path) ? REASONS.secret : undefined
+    if (path.split('/').some(isStateOrToolFile)) return FILE_EXCLUSION_REASONS.working
+    if (isExcluded(path)) return FILE_EXCLUSION_REASONS.excluded
+    const secret = SECRET.test(path) && !git.isTracked(path) ? FILE_EXCLUSION_REASONS.secret : undefined
     if (isIncluded(path)) return isNamed(posix.basename(path)) ? undefined : secret
-    if (isInTerraformignore(path)) return REASONS.terraformignore
+    if (isInTerraformignore(path)) return FILE_EXCLUSION_REASONS.terraformignore
     return secret ?? git.reasonToLeaveOut(path)
   }
   const paths = source.entries.map(({ path }) => path)
@@ -112,26 +124,26 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
     entries: git.checkout ? await restoreGitAttributes(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
-      ...naming(
+      ...formatPathListMessage(
         'Git stores these files through a filter such as git-crypt, so they may be decrypted secrets (--exclude them, or --include them by name)',
         unnamed(git.checkout?.filtered),
       ),
-      ...naming(
+      ...formatPathListMessage(
         'Git hides local changes to these files (--assume-unchanged or --skip-worktree), so they may hold secrets (publish a fresh clone, or --include them by name)',
         unnamed(git.checkout?.overlooked).filter((path) => present.has(path.normalize())),
       ),
-      ...naming(
+      ...formatPathListMessage(
         'These files have merge conflicts (resolve them, then run git add)',
         published(git.checkout?.conflicted),
       ),
-      ...naming(
+      ...formatPathListMessage(
         `These files differ from the git tag of ${options.version} (check out that tag, or pass another version)`,
         committedSinceTag,
       ),
     ],
     strictErrors: [
       ...(git.strictErrors ?? []),
-      ...naming(
+      ...formatPathListMessage(
         `These files differ from the git tag ${tag?.name} (check out that tag, or confirm each by name with --include or --exclude)`,
         differing.filter((path) => !committedSinceTag.includes(path)),
       ),
@@ -139,7 +151,7 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
     warnings: [
       ...git.warnings,
       ...(tag?.warnings ?? []),
-      ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets),
+      ...formatPathListMessage('Git tracks these files, which may hold secrets (see --exclude)', secrets),
     ],
   }
 }
@@ -148,28 +160,28 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
  * Of several tags, uses the one with the fewest changes. `committed` is empty unless the tag is certainly this
  * module's.
  */
-async function compareWithTag(directory: string, options: ModuleOptions) {
+async function compareWithTag(directory: string, options: ModulePublishOptions) {
   const { top, workTree } = new LocalDirectory(directory)
   const compare = async (name: string) => {
     const isCertain = top === workTree && name.replace(/^v/, '') === options.version
     return {
       name,
-      changed: await findChanges(top, name),
-      committed: isCertain ? await findChanges(top, name, 'HEAD') : [],
+      changed: await listFilesChangedSinceTag(top, name),
+      committed: isCertain ? await listFilesChangedSinceTag(top, name, 'HEAD') : [],
     }
   }
-  const tags = await findTags(top, options)
+  const tags = await findGitTagsForVersion(top, options)
     .then((names) => Array.fromAsync(names, compare))
     .catch(() => [])
   const [closest] = tags.sort((a, b) => a.changed.length - b.changed.length)
-  const isUntagged = closest === undefined && (await hasTags(top).catch(() => false))
+  const isUntagged = closest === undefined && (await hasGitTags(top).catch(() => false))
   const warning = `The files were not compared with a git tag, because none of this module's tags ends with ${options.version}. If the version is already tagged, check its number, or run git fetch --tags.`
   return { ...closest, warnings: isUntagged ? [warning] : [] }
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */
-export function patternMatcher(patterns: readonly string[]): Matcher {
-  return gitignoreMatcher([
+export function createIncludeExcludeMatcher(patterns: readonly string[]): FilePathMatcher {
+  return createGitignoreMatcher([
     ['', patterns.map((pattern) => pattern.replace(/^\.\/|^\.$/, '/').replace(/^\/$/, '*')).join('\n')],
   ])
 }
@@ -178,12 +190,15 @@ export function patternMatcher(patterns: readonly string[]): Matcher {
  * Restores links, modes and line endings. Without `core.symlinks`, git writes a link as a file that contains its
  * target. Without `core.fileMode`, modes are lost.
  */
-async function restoreGitAttributes(checkout: Checkout, entries: readonly ModuleEntry[]): Promise<ModuleEntry[]> {
+async function restoreGitAttributes(
+  checkout: GitCheckoutStatus,
+  entries: readonly LocalModuleEntry[],
+): Promise<LocalModuleEntry[]> {
   const executables = new Set(checkout.executables)
   const links = new Set(checkout.links)
   const converted = new Set(checkout.converted)
   for (const path of checkout.changed) links.delete(path)
-  return await Array.fromAsync(entries, async (entry): Promise<ModuleEntry> => {
+  return await Array.fromAsync(entries, async (entry): Promise<LocalModuleEntry> => {
     const { path } = entry
     if (entry.kind !== 'file') return entry
     if (links.has(path)) return { kind: 'link', path, target: await text(entry.content()), from: 'folder' }
@@ -195,25 +210,25 @@ async function restoreGitAttributes(checkout: Checkout, entries: readonly Module
   })
 }
 
-async function queryGit(source: ModuleSource): Promise<GitView> {
+async function queryGit(source: LocalModuleSource): Promise<GitView> {
   if (source.directory === undefined) return await viewOfArchive(source)
   const local = new LocalDirectory(source.directory)
   const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {
     const isIgnored = await readGitignores(source, local)
     return {
       isTracked: () => false,
-      reasonToLeaveOut: (path) => (isIgnored(path) ? REASONS.ignored : undefined),
+      reasonToLeaveOut: (path) => (isIgnored(path) ? FILE_EXCLUSION_REASONS.ignored : undefined),
       warnings,
     }
   }
   if (local.workTree === undefined) return await byIgnoreFiles()
   const consequence = 'so only .gitignore decides what is left out'
   const unchecked: string[] = []
-  const checkout = await readCheckout(local.top)
+  const checkout = await readGitCheckoutStatus(local.top)
     .catch((error: Error) => {
       if (!error.message.includes('safe.directory')) throw error
       unchecked.push(`Uncommitted changes, tags and line endings were not checked: ${error.message}`)
-      return readUntrustedCheckout(local.top, local.workTree)
+      return readUntrustedCheckoutStatus(local.top, local.workTree)
     })
     .catch((error: Error) => error)
   if (checkout instanceof Error) {
@@ -226,68 +241,77 @@ async function queryGit(source: ModuleSource): Promise<GitView> {
   return { ...viewOfCheckout(checkout), checkout, strictErrors: unchecked }
 }
 
-function viewOfCheckout({ tracked, untracked, changed }: Checkout): GitView {
+function viewOfCheckout({ tracked, untracked, changed }: GitCheckoutStatus): GitView {
   // macOS may spell a name with other code points than git does.
-  const trackedPaths = new Set(tracked.flatMap((path) => withDirectories(path.normalize())))
+  const trackedPaths = new Set(tracked.flatMap((path) => listPathPrefixes(path.normalize())))
   const untrackedPaths = new Set(untracked.map((path) => path.normalize()))
   const changedPaths = new Set(changed)
-  const isTracked: Matcher = (path) => trackedPaths.has(path.normalize())
-  const isUntracked: Matcher = (path) => withDirectories(path.normalize()).some((each) => untrackedPaths.has(each))
+  const isTracked: FilePathMatcher = (path) => trackedPaths.has(path.normalize())
+  const isUntracked: FilePathMatcher = (path) =>
+    listPathPrefixes(path.normalize()).some((each) => untrackedPaths.has(each))
   return {
     isTracked,
     expected: tracked.filter((path) => !changedPaths.has(path)),
-    reasonToLeaveOut: (path) => (isTracked(path) ? undefined : isUntracked(path) ? REASONS.untracked : REASONS.ignored),
-    warnings: naming('These files were changed or deleted since the last commit', changed),
+    reasonToLeaveOut: (path) =>
+      isTracked(path)
+        ? undefined
+        : isUntracked(path)
+          ? FILE_EXCLUSION_REASONS.untracked
+          : FILE_EXCLUSION_REASONS.ignored,
+    warnings: formatPathListMessage('These files were changed or deleted since the last commit', changed),
   }
 }
 
 /** Whoever packed an archive chose its files. An ignored file in it may be a build output, or tracked anyway. */
-async function viewOfArchive(source: ModuleSource): Promise<GitView> {
+async function viewOfArchive(source: LocalModuleSource): Promise<GitView> {
   const isIgnored = await readGitignores(source, undefined)
   const ignored = source.entries
     .map(({ path }) => path)
-    .filter((path) => isIgnored(path) && !SECRET.test(path) && !path.split('/').some(isWorkingFile))
-  const warnings = naming('The archive has files that its .gitignore lists (see --exclude)', ignored)
+    .filter((path) => isIgnored(path) && !SECRET.test(path) && !path.split('/').some(isStateOrToolFile))
+  const warnings = formatPathListMessage('The archive has files that its .gitignore lists (see --exclude)', ignored)
   return { isTracked: () => false, reasonToLeaveOut: () => undefined, warnings }
 }
 
 /**
  * The source's own rules, plus those of the enclosing repository unless they ignore the whole source as a build output.
  */
-async function readGitignores(source: ModuleSource, local: LocalDirectory | undefined): Promise<Matcher> {
+async function readGitignores(source: LocalModuleSource, local: LocalDirectory | undefined): Promise<FilePathMatcher> {
   const own = await readTexts(source, (path) => posix.basename(path) === '.gitignore')
   const below = (prefix: string) =>
     own.map(([path, text]) => [prefix + path.replace(/\.gitignore$/, ''), text] as const)
-  if (local?.workTree === undefined) return gitignoreMatcher(below(''))
+  if (local?.workTree === undefined) return createGitignoreMatcher(below(''))
   const { workTree, top } = local
   const prefix = top === workTree ? '' : `${relative(workTree, top).replaceAll(sep, '/')}/`
   const read = (path: string) => readFile(join(workTree, path), 'utf8').catch(() => '')
   const outer: [string, string][] = [['', await read('.git/info/exclude')]]
-  for (const directory of ['', ...withDirectories(prefix)].filter((each) => each !== prefix)) {
+  for (const directory of ['', ...listPathPrefixes(prefix)].filter((each) => each !== prefix)) {
     outer.push([directory, await read(`${directory}.gitignore`)])
   }
-  const isBuildOutput = gitignoreMatcher(outer)(`${prefix}main.tf`)
-  const matches = gitignoreMatcher([...(isBuildOutput ? [] : outer), ...below(prefix)])
+  const isBuildOutput = createGitignoreMatcher(outer)(`${prefix}main.tf`)
+  const matches = createGitignoreMatcher([...(isBuildOutput ? [] : outer), ...below(prefix)])
   return (path) => matches(prefix + path)
 }
 
-async function readTexts({ entries, directory }: ModuleSource, shouldRead: Matcher): Promise<[string, string][]> {
+async function readTexts(
+  { entries, directory }: LocalModuleSource,
+  shouldRead: FilePathMatcher,
+): Promise<[string, string][]> {
   const texts: [string, string][] = []
   for (const entry of entries.filter(({ path }) => shouldRead(path))) {
     const { path } = entry
     const bytes = entry.kind === 'file' ? buffer(entry.content()) : directory && readFile(join(directory, path))
-    if (bytes) texts.push([path, textOf(await reading(path, bytes), path)])
+    if (bytes) texts.push([path, decodeTextFile(await wrapFileReadError(path, bytes), path)])
   }
   return texts
 }
 
 /** `a/`, `a/b/` and `a/b/c` for `a/b/c`. */
-export function withDirectories(path: string): string[] {
+export function listPathPrefixes(path: string): string[] {
   return [...path.matchAll(/[^/]+\/?/g)].map((match) => path.slice(0, match.index + match[0].length))
 }
 
 /** One sentence, or none if there are no paths. */
-export function naming(subject: string, paths: readonly string[]): string[] {
+export function formatPathListMessage(subject: string, paths: readonly string[]): string[] {
   const more = paths.length > MAX_NAMED ? `, and ${paths.length - MAX_NAMED} more` : ''
   return paths.length === 0 ? [] : [`${subject}: ${paths.slice(0, MAX_NAMED).join(', ')}${more}.`]
 }

@@ -3,44 +3,47 @@ import { lstat, mkdtemp, open, readdir, readlink, rm, stat } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
-import type { SourceEntry } from '../../terraform/module-archive/tree-layout.ts'
-import { unpackArchive } from '../../terraform/module-archive/unpack.ts'
-import { findEnclosingPath, isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type ReleaseContent, reading } from './release.ts'
+import type { FileOrLinkEntry } from '../../terraform/module-archive/tree-layout.ts'
+import { unpackModuleArchive } from '../../terraform/module-archive/unpack.ts'
+import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
+import { type FileToPublish, wrapFileReadError } from './release.ts'
 
 /** A file, a link, or something that cannot be published, such as a socket or an unreadable directory. */
-export type ModuleEntry =
-  | SourceEntry<ReleaseContent['read']>
+export type LocalModuleEntry =
+  | FileOrLinkEntry<FileToPublish['read']>
   | { readonly kind: 'other'; readonly path: string; readonly reason: string }
 
 /** Everything in the directory or archive that the user named. */
-export interface ModuleSource {
+export interface LocalModuleSource {
   /** Undefined for an archive. */
   readonly directory: string | undefined
   /** The path of a directory that was not read ends in a slash. */
-  readonly entries: readonly ModuleEntry[]
+  readonly entries: readonly LocalModuleEntry[]
   readonly warnings: readonly string[]
 }
 
 /** These only protect this machine. The mirror has its own limits. */
-export const LIMITS = { files: 1_000_000, unpackedBytes: 20e9, downloadBytes: 20e9 }
+export const LOCAL_UNPACK_LIMITS = { files: 1_000_000, unpackedBytes: 20e9, downloadBytes: 20e9 }
 
 /**
  * The files of an archive can be read until `resources` is disposed of.
  * @throws CommandError, MirrorError `MODULE_INVALID`
  */
-export async function openModuleSource(path: string, resources: AsyncDisposableStack): Promise<ModuleSource> {
-  if (!(await reading(path, stat(path))).isDirectory()) return await openArchive(path, resources)
-  return { directory: path, entries: await reading(path, listDirectory(path, '')), warnings: [] }
+export async function openModuleDirectoryOrArchive(
+  path: string,
+  resources: AsyncDisposableStack,
+): Promise<LocalModuleSource> {
+  if (!(await wrapFileReadError(path, stat(path))).isDirectory()) return await openArchive(path, resources)
+  return { directory: path, entries: await wrapFileReadError(path, listDirectory(path, '')), warnings: [] }
 }
 
 /** Does not follow links. */
-async function listDirectory(root: string, directory: string): Promise<ModuleEntry[]> {
-  const entries: ModuleEntry[][] = []
+async function listDirectory(root: string, directory: string): Promise<LocalModuleEntry[]> {
+  const entries: LocalModuleEntry[][] = []
   for (const name of (await readdir(join(root, directory))).sort()) {
     const path = directory + name
     // An error matters only if the entry is to be published.
-    const unreadable = ({ code }: NodeJS.ErrnoException): ModuleEntry[] => [
+    const unreadable = ({ code }: NodeJS.ErrnoException): LocalModuleEntry[] => [
       { kind: 'other', path: code === 'EACCES' ? `${path}/` : path, reason: `cannot be read (${code})` },
     ]
     entries.push(await listEntry(root, path).catch(unreadable))
@@ -48,7 +51,7 @@ async function listDirectory(root: string, directory: string): Promise<ModuleEnt
   return entries.flat()
 }
 
-async function listEntry(root: string, path: string): Promise<ModuleEntry[]> {
+async function listEntry(root: string, path: string): Promise<LocalModuleEntry[]> {
   const file = join(root, path)
   const stats = await lstat(file)
   if (stats.isSymbolicLink()) return [{ kind: 'link', path, target: await readlink(file), from: 'folder' }]
@@ -57,15 +60,15 @@ async function listEntry(root: string, path: string): Promise<ModuleEntry[]> {
     return [{ kind: 'file', path, size: stats.size, executable, content: () => createReadStream(file) }]
   }
   if (!stats.isDirectory()) return [{ kind: 'other', path, reason: 'is not a regular file' }]
-  if (isWorkingFile(posix.basename(path))) return [{ kind: 'other', path: `${path}/`, reason: 'is a directory' }]
+  if (isStateOrToolFile(posix.basename(path))) return [{ kind: 'other', path: `${path}/`, reason: 'is a directory' }]
   return await listDirectory(root, `${path}/`)
 }
 
-async function openArchive(path: string, resources: AsyncDisposableStack): Promise<ModuleSource> {
+async function openArchive(path: string, resources: AsyncDisposableStack): Promise<LocalModuleSource> {
   const temporary = await mkdtemp(join(tmpdir(), 'terramirror-publish-'))
   const spoolPath = join(temporary, 'spool')
   try {
-    const unpacked = await unpackArchive({ path, spoolPath, stated: undefined, limits: LIMITS })
+    const unpacked = await unpackModuleArchive({ path, spoolPath, stated: undefined, limits: LOCAL_UNPACK_LIMITS })
     const spool = resources.use(await open(spoolPath))
     async function* read(start: number, end: number): AsyncGenerator<Uint8Array> {
       for (let position = start; position < end; position += 65_536) {
@@ -87,10 +90,10 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
 }
 
 /** Archives usually have one directory around the module. More are removed only if that uncovers a root module. */
-function withoutWrapper(unpacked: readonly SourceEntry<ReleaseContent['read']>[]): ModuleSource {
+function withoutWrapper(unpacked: readonly FileOrLinkEntry<FileToPublish['read']>[]): LocalModuleSource {
   const normalize = (path: string): string => posix.normalize(`./${path}`)
-  const paths = unpacked.map(({ path }) => normalize(path)).filter((path) => !path.split('/').some(isWorkingFile))
-  const enclosing = findEnclosingPath(paths)
+  const paths = unpacked.map(({ path }) => normalize(path)).filter((path) => !path.split('/').some(isStateOrToolFile))
+  const enclosing = findCommonDirectoryPrefix(paths)
   const hasRoot = paths.some((path) => isModuleFile(path) && !path.includes('/', enclosing.length))
   const wrapper = hasRoot ? enclosing : enclosing.slice(0, enclosing.indexOf('/') + 1)
   const unwrap = (path: string): string =>

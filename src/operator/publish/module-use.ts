@@ -1,13 +1,18 @@
 import { posix } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { MAX_FILE_LENGTH } from '../../terraform/hcl/file-fault.ts'
-import { MODULE, type ModuleText, matcher, pathsIn } from '../../terraform/hcl/file-references.ts'
-import { isModuleFile, type PackageFiles } from '../../terraform/hcl/module-check.ts'
-import { joinPath, parentOf } from '../../terraform/hcl/source-tree.ts'
-import { withDirectories } from './module-selection.ts'
+import { MAX_HCL_FILE_LENGTH } from '../../terraform/hcl/file-fault.ts'
+import {
+  createPathMatcher,
+  extractModulePaths,
+  type ModuleString,
+  PATH_MODULE_MARKER,
+} from '../../terraform/hcl/file-references.ts'
+import { isModuleFile, type ModulePackageFiles } from '../../terraform/hcl/module-check.ts'
+import { getParentPath, joinSourcePath } from '../../terraform/hcl/source-tree.ts'
+import { listPathPrefixes } from './module-selection.ts'
 
 /** Why the module may use a file. */
-export interface Use {
+export interface ModuleFileReference {
   /** `FILE:LINE`, or only the file. */
   readonly location: string
   /** True for a path that begins with `path.module` and matches no published file. A bare name is not enough. */
@@ -15,7 +20,7 @@ export interface Use {
 }
 
 interface ReleasePaths {
-  readonly files: PackageFiles
+  readonly files: ModulePackageFiles
   /** The paths that the release lacks. A directory with unknown files ends in a slash. */
   readonly missing: readonly string[]
   /** The paths that belong in the release, so that even a path without a known part may refer to them. */
@@ -54,14 +59,17 @@ const IN_IMAGE = /^(?!(?:COPY|ADD) (?!.*--from=))[A-Z]+ (?:.*\\\r?\n)*.*/gm
 const NOT_PATHS = /(?<=\bmake\b[^;&|\n]{0,200})(?<! -[Cf]) \w[\w-]*(?![^\s;])|\b(?:docker|podman)(?: buildx)? build\b/gm
 const OWN_DIRECTORY =
   /dirname.*\$\{?0|(?:realpath|readlink).*\$\{?0|\$\{0%|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
-const BARE_PATH = new RegExp(`${MODULE}(?!/[\\w.-]*[\\w*-])`)
-const OPEN_PATH = new RegExp(`${MODULE}(?!/[^*])`)
+const BARE_PATH = new RegExp(`${PATH_MODULE_MARKER}(?!/[\\w.-]*[\\w*-])`)
+const OPEN_PATH = new RegExp(`${PATH_MODULE_MARKER}(?!/[^*])`)
 
 /**
  * Finds the files that a module may use: each file or directory whose path appears in its Terraform files, or in
  * another file that it may use. Comments, descriptions and files that the module creates do not count.
  */
-export async function findUses(texts: readonly ModuleText[], contents: ReleasePaths): Promise<Map<string, Use>> {
+export async function findFilesReferencedByModule(
+  texts: readonly ModuleString[],
+  contents: ReleasePaths,
+): Promise<Map<string, ModuleFileReference>> {
   const scanner = new ReferenceScanner(texts, contents)
   for (const each of texts) scanner.scanTerraformText(each)
   // The loop also visits the files that it adds.
@@ -75,9 +83,9 @@ export async function findUses(texts: readonly ModuleText[], contents: ReleasePa
 }
 
 /** Returns undefined for a file that is not published, or is not searched for further references. */
-async function readSearchableText(path: string, files: PackageFiles): Promise<string | undefined> {
+async function readSearchableText(path: string, files: ModulePackageFiles): Promise<string | undefined> {
   const file = files.get(path)
-  if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) return undefined
+  if (!file || file.size > MAX_HCL_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) return undefined
   const content = await text(file.read())
   return path.includes('Dockerfile') ? content.replaceAll(IN_IMAGE, (lines) => lines.replaceAll(/./g, '')) : content
 }
@@ -85,8 +93,8 @@ async function readSearchableText(path: string, files: PackageFiles): Promise<st
 /** Collects the files that the scanned texts refer to. */
 class ReferenceScanner {
   /** By the path of the referenced file. */
-  readonly references = new Map<string, Use & Mention>()
-  readonly #files: PackageFiles
+  readonly references = new Map<string, ModuleFileReference & Mention>()
+  readonly #files: ModulePackageFiles
   readonly #damaged: ReadonlySet<string>
   readonly #findPaths: (pattern: string) => string[]
   /** The patterns of the files that the module creates. */
@@ -95,24 +103,24 @@ class ReferenceScanner {
   /** The modules that pass their directory on, or append a variable without a default to it. */
   readonly #modulesExposingPath: ReadonlySet<string>
 
-  constructor(texts: readonly ModuleText[], { files, missing, damaged }: ReleasePaths) {
+  constructor(texts: readonly ModuleString[], { files, missing, damaged }: ReleasePaths) {
     this.#files = files
     this.#damaged = damaged
     this.#findPaths = createPathFinder([...files.keys(), ...missing])
     this.#outputs = texts
       .filter(({ isOutput, text }) => isOutput && !text.startsWith('*'))
-      .map(({ file, text }) => joinPath(parentOf(file), text.replace(MODULE, '.')))
+      .map(({ file, text }) => joinSourcePath(getParentPath(file), text.replace(PATH_MODULE_MARKER, '.')))
       .filter(isSpecific)
-    this.#outputMatchers = this.#outputs.map(matcher)
+    this.#outputMatchers = this.#outputs.map(createPathMatcher)
     this.#modulesExposingPath = new Set(
-      texts.filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text)).map(({ file }) => parentOf(file)),
+      texts.filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text)).map(({ file }) => getParentPath(file)),
     )
   }
 
-  scanTerraformText({ file, line, text, isCertain }: ModuleText): void {
-    const module = parentOf(file)
+  scanTerraformText({ file, line, text, isCertain }: ModuleString): void {
+    const module = getParentPath(file)
     const mention = { location: `${file}:${line}`, module }
-    for (const pattern of pathsIn(text, module)) this.#addMatches(pattern, { ...mention, isCertain })
+    for (const pattern of extractModulePaths(text, module)) this.#addMatches(pattern, { ...mention, isCertain })
     this.#addNames(module, extractPathNames(text, this.#modulesExposingPath.has(module)), mention)
     if (BARE_PATH.test(text)) this.#addDamagedBelow(module, mention)
   }
@@ -120,8 +128,8 @@ class ReferenceScanner {
   /** Scans a script or any other file that `module` may use. */
   scanReferencedFile(path: string, content: string, module: string): void {
     const wholeFile = { location: path, module }
-    if (parentOf(path) !== module) this.#addDamagedBelow(parentOf(path), wholeFile)
-    for (const glob of content.match(/\*\.\w+/g) ?? []) this.#addDamagedBelow(joinPath(module, glob), wholeFile)
+    if (getParentPath(path) !== module) this.#addDamagedBelow(getParentPath(path), wholeFile)
+    for (const glob of content.match(/\*\.\w+/g) ?? []) this.#addDamagedBelow(joinSourcePath(module, glob), wholeFile)
     if (content.includes('\0')) return
 
     const knowsDirectory = this.#modulesExposingPath.has(module) || OWN_DIRECTORY.test(content)
@@ -130,13 +138,13 @@ class ReferenceScanner {
     for (const [index, line] of content.split('\n').entries()) {
       const mention = { location: `${path}:${index + 1}`, module }
       const names = extractPathNames(line, knowsDirectory).filter(isInput)
-      this.#addNames(parentOf(path), names, mention)
+      this.#addNames(getParentPath(path), names, mention)
       this.#addNames(module, knowsDirectory ? names : names.filter((name) => name.includes('/')), mention)
     }
   }
 
   #addNames(directory: string, names: readonly string[], mention: Mention): void {
-    for (const name of names) this.#addMatches(joinPath(directory, name), { ...mention, isName: true })
+    for (const name of names) this.#addMatches(joinSourcePath(directory, name), { ...mention, isName: true })
   }
 
   #addMatches(pattern: string, mention: Mention): void {
@@ -158,7 +166,7 @@ class ReferenceScanner {
   /** Tools such as Helm and Ansible read files that nothing names. */
   #addDamagedBelow(pattern: string, mention: Mention): void {
     for (const path of this.#damaged) {
-      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || matcher(pattern)(path)
+      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || createPathMatcher(pattern)(path)
       if (isBelow && !this.references.has(path)) this.references.set(path, { ...mention, isNeeded: false })
     }
   }
@@ -192,7 +200,7 @@ function extractPathNames(source: string, knowsDirectory: boolean): string[] {
 
 /** Finds the paths that a pattern matches, that are below a match, or whose unknown files may match. */
 function createPathFinder(paths: readonly string[]): (pattern: string) => string[] {
-  const pairs = paths.flatMap((path) => ['', ...withDirectories(path)].map((above) => ({ above, path })))
+  const pairs = paths.flatMap((path) => ['', ...listPathPrefixes(path)].map((above) => ({ above, path })))
   const below = Map.groupBy(pairs, ({ above }) => above.replace(/\/$/, ''))
   const unknown = paths.filter((path) => path.endsWith('/'))
   return (pattern) => {
@@ -200,7 +208,7 @@ function createPathFinder(paths: readonly string[]): (pattern: string) => string
     const leadsInto = (path: string) =>
       posix.matchesGlob(path.slice(0, -1), pattern.split('/', path.split('/').length - 1).join('/'))
     return [
-      ...(below.get(literal) ?? []).map(({ path }) => path).filter(matcher(pattern)),
+      ...(below.get(literal) ?? []).map(({ path }) => path).filter(createPathMatcher(pattern)),
       ...unknown.filter((path) => (path.startsWith(literal) || literal.startsWith(path)) && leadsInto(path)),
     ]
   }

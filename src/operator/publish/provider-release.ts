@@ -3,40 +3,44 @@ import { readdir, readFile, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { CommandError } from '../../command-line/command-error.ts'
 import {
-  listedFiles,
-  PACKAGE_NAME,
-  parseReleaseFile,
-  type ReleaseFile,
+  listFilesInChecksums,
+  type ParsedReleaseFileName,
+  PROVIDER_ZIP_NAME_TEMPLATE,
+  parseReleaseFileName,
 } from '../../terraform/protocol/release-files.ts'
-import { checkPlatforms } from '../../terraform/protocol/release-platforms.ts'
-import { type LeftOut, type Release, type ReleaseContent, reading } from './release.ts'
+import { findReleasePlatformProblems } from '../../terraform/protocol/release-platforms.ts'
+import { type ExcludedPath, type FileToPublish, type ReleaseToPublish, wrapFileReadError } from './release.ts'
 
 /** The manifest's name at the top of a repository. GoReleaser does not copy it to `dist/`. */
 const MANIFEST = 'terraform-registry-manifest.json'
 
 /** The release files among `paths`, and directly in the directories among them. @throws CommandError */
-export async function readProviderRelease(paths: readonly string[]): Promise<Release> {
+export async function prepareProviderUpload(paths: readonly string[]): Promise<ReleaseToPublish> {
   const found = await findFiles(paths)
   const sources = new Map<string, string>()
   const errors: string[] = []
   for (const path of found.files) {
     const name = basename(path)
     if (sources.has(name)) errors.push(`${path} has the same name as ${sources.get(name)}. Pass only one of them.`)
-    else if (parseReleaseFile(name) !== undefined) sources.set(name, path)
-    else if (/\.zip$/i.test(name)) errors.push(`${path} is not named ${PACKAGE_NAME}. Rename it, or move it away.`)
+    else if (parseReleaseFileName(name) !== undefined) sources.set(name, path)
+    else if (/\.zip$/i.test(name))
+      errors.push(`${path} is not named ${PROVIDER_ZIP_NAME_TEMPLATE}. Rename it, or move it away.`)
   }
-  const find = (role: ReleaseFile['role']) => [...sources].find(([name]) => parseReleaseFile(name)?.role === role)
+  const find = (role: ParsedReleaseFileName['role']) =>
+    [...sources].find(([name]) => parseReleaseFileName(name)?.role === role)
   const [, sumsPath] = find('sums') ?? []
-  const sums = sumsPath === undefined ? '' : await reading(sumsPath, readFile(sumsPath, 'utf8'))
+  const sums = sumsPath === undefined ? '' : await wrapFileReadError(sumsPath, readFile(sumsPath, 'utf8'))
   const others = [...found.files, ...found.deeper].filter((path) => sources.get(basename(path)) !== path)
-  const onlyListed = listedFiles(sums).filter(
+  const onlyListed = listFilesInChecksums(sums).filter(
     // The mirror reports a package that is listed but missing.
-    (name) => parseReleaseFile(name) === undefined && !others.some((path) => basename(path) === name),
+    (name) => parseReleaseFileName(name) === undefined && !others.some((path) => basename(path) === name),
   )
-  errors.push(...checkPlatforms([...sources.keys()], [...others, ...onlyListed]))
+  errors.push(...findReleasePlatformProblems([...sources.keys()], [...others, ...onlyListed]))
   const [packageName, packagePath] = find('package') ?? []
   if (packageName === undefined || packagePath === undefined) {
-    throw new CommandError([`no file in ${paths.join(', ')} is named ${PACKAGE_NAME}`, ...errors].join('\n'))
+    throw new CommandError(
+      [`no file in ${paths.join(', ')} is named ${PROVIDER_ZIP_NAME_TEMPLATE}`, ...errors].join('\n'),
+    )
   }
   const manifest = [...found.files, join(packagePath, '../..', MANIFEST)].find(
     (path) => basename(path) === MANIFEST && existsSync(path),
@@ -48,7 +52,7 @@ export async function readProviderRelease(paths: readonly string[]): Promise<Rel
     files: await openFiles(sources),
     leftOut: [...found.directories, ...found.files]
       .filter((path) => ![...sources.values()].includes(path))
-      .map((path): LeftOut => ({ path, reason: 'not part of a release', isRoutine: true })),
+      .map((path): ExcludedPath => ({ path, reason: 'not part of a release', isRoutine: true })),
     errors,
     warnings: [],
   }
@@ -56,8 +60,8 @@ export async function readProviderRelease(paths: readonly string[]): Promise<Rel
 
 /** `deeper` has the entries of `directories`, whose paths end in a slash. */
 async function findFiles(paths: readonly string[]) {
-  const isDirectory = async (path: string) => (await reading(path, stat(path))).isDirectory()
-  const list = async (path: string) => (await reading(path, readdir(path))).map((name) => join(path, name))
+  const isDirectory = async (path: string) => (await wrapFileReadError(path, stat(path))).isDirectory()
+  const list = async (path: string) => (await wrapFileReadError(path, readdir(path))).map((name) => join(path, name))
   const entries = new Set<string>()
   for (const path of paths)
     for (const entry of (await isDirectory(path)) ? await list(path) : [path]) entries.add(entry)
@@ -71,10 +75,10 @@ async function findFiles(paths: readonly string[]) {
   return found
 }
 
-async function openFiles(sources: ReadonlyMap<string, string>): Promise<Map<string, ReleaseContent>> {
-  const files = new Map<string, ReleaseContent>()
+async function openFiles(sources: ReadonlyMap<string, string>): Promise<Map<string, FileToPublish>> {
+  const files = new Map<string, FileToPublish>()
   for (const [name, path] of sources) {
-    const { size } = await reading(path, stat(path))
+    const { size } = await wrapFileReadError(path, stat(path))
     files.set(name, { size, executable: false, read: () => createReadStream(path) })
   }
   return files

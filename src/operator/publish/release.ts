@@ -1,16 +1,16 @@
 import { Readable } from 'node:stream'
-import { packTar, type TarFile } from '../../base/files/tar.ts'
+import { packTar, type TarInputFile } from '../../base/files/tar.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import type { Findings } from '../../terraform/hcl/module-check.ts'
+import type { ModuleCheckFindings } from '../../terraform/hcl/module-check.ts'
 
-export interface ReleaseContent {
+export interface FileToPublish {
   readonly size: number
   readonly executable: boolean
   read(): AsyncIterable<Uint8Array>
 }
 
 /** Something that was found and is not uploaded. A path that ends in a slash stands for a whole directory. */
-export interface LeftOut {
+export interface ExcludedPath {
   readonly path: string
   readonly reason: string
   /** True if no one could expect it to be published. */
@@ -18,14 +18,14 @@ export interface LeftOut {
 }
 
 /** One version as it would be published, and what is wrong with it. */
-export interface Release extends Findings {
+export interface ReleaseToPublish extends ModuleCheckFindings {
   /** By path. */
-  readonly files: ReadonlyMap<string, ReleaseContent>
-  readonly leftOut: readonly LeftOut[]
+  readonly files: ReadonlyMap<string, FileToPublish>
+  readonly leftOut: readonly ExcludedPath[]
 }
 
-export function packRelease({ files }: Release): Readable {
-  function* list(): Generator<TarFile> {
+export function packReleaseAsTar({ files }: ReleaseToPublish): Readable {
+  function* list(): Generator<TarInputFile> {
     for (const [name, { size, executable, read }] of files)
       yield { name, size, mode: executable ? 0o755 : 0o644, content: read() }
   }
@@ -33,7 +33,7 @@ export function packRelease({ files }: Release): Readable {
 }
 
 /** @throws CommandError if `work` fails */
-export function reading<T>(path: string, work: Promise<T>): Promise<T> {
+export function wrapFileReadError<T>(path: string, work: Promise<T>): Promise<T> {
   return work.catch((error: Error) => {
     throw new CommandError(`cannot read ${path}: ${error.message}`, { cause: error })
   })

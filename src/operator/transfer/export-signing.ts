@@ -3,29 +3,29 @@ import { resolve } from 'node:path'
 import { Readable } from 'node:stream'
 import type { PrivateKey, SecretKeyPacket, Subkey } from 'openpgp'
 import type { ExportSigner } from '../../admin-api/transfer.ts'
-import { messageOf } from '../../base/errors.ts'
-import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { note } from '../../command-line/terminal/output.ts'
+import { getErrorMessage } from '../../base/errors.ts'
+import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import { readTextFile } from '../../command-line/text-files.ts'
 import { readKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import { findSignatureFiles } from '../../terraform/verify/signature-files.ts'
-import { startSigning } from '../../terraform/verify/stream-signature.ts'
-import { openOutput, type Write } from './output.ts'
+import { createStreamSigner } from '../../terraform/verify/stream-signature.ts'
+import { type OutputStreamWriter, openOutputFileOrStdout } from './output.ts'
 
-export interface SigningOptions {
+export interface ExportSigningOptions {
   readonly signKey?: string
   readonly passphraseFile?: string
   readonly signature?: string
 }
 
 /** Signs one export. */
-export interface Signing {
+export interface ExportSigningSession {
   /** Where the signature goes. */
   readonly file: string
   readonly signer: Pick<ExportSigner, 'fingerprint' | 'userId'>
   /** Signs what `write` writes, and then writes the signature. */
-  wrapWriter(write: Write): Write
+  wrapWriter(write: OutputStreamWriter): OutputStreamWriter
 }
 
 /**
@@ -33,24 +33,25 @@ export interface Signing {
  * without a key.
  * @throws CommandError, MirrorError `CONFIGURATION`
  */
-export async function openSigning(
+export async function prepareExportSigning(
   tar: string,
-  { signKey, passphraseFile, signature }: SigningOptions,
-): Promise<Signing | undefined> {
+  { signKey, passphraseFile, signature }: ExportSigningOptions,
+): Promise<ExportSigningSession | undefined> {
   if (signKey === undefined) {
-    if ((signature ?? passphraseFile) !== undefined) throw wrongUse('--signature and --passphrase-file need --sign-key')
+    if ((signature ?? passphraseFile) !== undefined)
+      throw usageError('--signature and --passphrase-file need --sign-key')
     return undefined
   }
   const isFile = tar !== '-' && ((await stat(tar).catch(() => undefined))?.isFile() ?? true)
   if (!isFile && signature === undefined)
-    throw wrongUse('the tar is not written to a file, so name one for the signature with --signature')
+    throw usageError('the tar is not written to a file, so name one for the signature with --signature')
   const file = signature ?? `${tar}.asc`
   if (file === '-' || [tar, signKey].some((other) => resolve(other) === resolve(file)))
-    throw wrongUse(`the signature cannot be written to ${file}; name a file of its own with --signature`)
-  const writeSignature = await openOutput(file)
+    throw usageError(`the signature cannot be written to ${file}; name a file of its own with --signature`)
+  const writeSignature = await openOutputFileOrStdout(file)
   const { key, part } = await findSigningKey(signKey)
   await unlock(part.keyPacket as SecretKeyPacket, signKey, passphraseFile)
-  const signer = await startSigning(key, part.getKeyID())
+  const signer = await createStreamSigner(key, part.getKeyID())
   const signed = async function* (bytes: AsyncIterable<Uint8Array>) {
     for await (const chunk of bytes) {
       await signer.update(chunk)
@@ -71,7 +72,7 @@ export async function openSigning(
 export async function warnOfStaleSignatures(tar: string, current: string | undefined): Promise<void> {
   for (const file of await findSignatureFiles(tar)) {
     if (current === undefined || resolve(file) !== resolve(current))
-      note(`warning: ${file} is left from an earlier export; replace or delete it`)
+      printNotice(`warning: ${file} is left from an earlier export; replace or delete it`)
   }
 }
 
@@ -86,7 +87,7 @@ async function findSigningKey(file: string): Promise<{ key: PrivateKey; part: Pr
         if (!(part.keyPacket as SecretKeyPacket).isMissingSecretKeyMaterial())
           usable.set(key.getFingerprint().toUpperCase(), { key, part })
       } catch (error) {
-        reason = messageOf(error)
+        reason = getErrorMessage(error)
       }
     }
   }
@@ -118,10 +119,10 @@ async function readPrivateKeys(file: string): Promise<PrivateKey[]> {
 async function unlock(secret: SecretKeyPacket, file: string, passphraseFile: string | undefined): Promise<void> {
   if (secret.isDecrypted()) return
   if (passphraseFile === undefined)
-    throw wrongUse(`the key in ${file} has a passphrase; pass it with --passphrase-file`)
+    throw usageError(`the key in ${file} has a passphrase; pass it with --passphrase-file`)
   // As in gpg, the first line is the passphrase.
   const [passphrase = ''] = (await readTextFile(passphraseFile)).split(/\r?\n/)
   await secret.decrypt(passphrase).catch((cause: unknown) => {
-    throw new CommandError(`cannot unlock the key in ${file}: ${messageOf(cause)}`, { cause })
+    throw new CommandError(`cannot unlock the key in ${file}: ${getErrorMessage(cause)}`, { cause })
   })
 }

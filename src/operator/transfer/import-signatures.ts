@@ -1,5 +1,5 @@
-import { Statistics } from '../../admin-api/stock.ts'
-import { note } from '../../command-line/terminal/output.ts'
+import { MirrorStatistics } from '../../admin-api/stock.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import { findSignatureFiles, readSignatureFiles } from '../../terraform/verify/signature-files.ts'
 import type { AdminClient } from '../api/client.ts'
 
@@ -8,7 +8,7 @@ import type { AdminClient } from '../api/client.ts'
  * cannot verify it rejects the import. A signature found next to an export is sent only if the mirror requires one.
  * @throws MirrorError `EXPORT_UNVERIFIED`, CommandError
  */
-export async function selectSignatures(
+export async function loadImportSignatures(
   client: AdminClient,
   files: readonly string[],
   named: string | undefined,
@@ -25,8 +25,10 @@ export async function selectSignatures(
 async function findRequired(client: AdminClient, file: string): Promise<string[]> {
   const paths = file === '-' ? [] : await findSignatureFiles(file)
   if (paths.length === 0) return paths
-  const schema = Statistics.pick({ requiresSignedImports: true })
+  const schema = MirrorStatistics.pick({ requiresSignedImports: true })
   if ((await client.request({ path: ['stats'], schema })).requiresSignedImports) return paths
-  note(`warning: not verifying ${paths.join(' or ')}, because the mirror at ${client.name} has no trustedExportKeys`)
+  printNotice(
+    `warning: not verifying ${paths.join(' or ')}, because the mirror at ${client.name} has no trustedExportKeys`,
+  )
   return []
 }

@@ -1,19 +1,19 @@
 import { posix } from 'node:path'
-import type { NotCovered } from '../../admin-api/jobs.ts'
-import type { Checkout, WarmRequest } from '../../admin-api/warm.ts'
-import { attempt } from '../../base/errors.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import { type WalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
+import type { UncoveredDependency } from '../../admin-api/jobs.ts'
+import type { WarmCheckoutInfo, WarmRequest } from '../../admin-api/warm.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import { type DirectoryWalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
-import { type FileKind, kindOfFile } from '../../terraform/hcl/file-names.ts'
-import { Needs, startReading } from '../../terraform/hcl/needs.ts'
-import { ROOT_FILES, readRoot } from '../../terraform/hcl/root-needs.ts'
-import { joinPath, parentOf, SourceTree } from '../../terraform/hcl/source-tree.ts'
-import { VariableFiles } from '../../terraform/hcl/variable-files.ts'
+import { getTerraformFileKind, type TerraformFileKind } from '../../terraform/hcl/file-names.ts'
+import { InitRequirements, startRequirementScan } from '../../terraform/hcl/needs.ts'
+import { ROOT_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-needs.ts'
+import { getParentPath, joinSourcePath, SourceTree } from '../../terraform/hcl/source-tree.ts'
+import { AutoLoadedTfvars } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { listVersionFiles } from '../../terraform/protocol/version-files.ts'
-import { reportOtherVariableFiles } from './other-variable-files.ts'
-import { RecordedFiles } from './recorded-files.ts'
+import { reportUnusedVarFiles } from './other-variable-files.ts'
+import { RecordingFileReader } from './recorded-files.ts'
 
 /** The API takes 10,000 files and 32 MB. The rest of the request needs room too. */
 const MAX_FILES = 10_000
@@ -23,13 +23,13 @@ const MAX_REPORTED = 1_000
 /** A directory with configuration files: a root, unless it turns out to be a module of another. */
 interface Candidate {
   readonly path: string
-  readonly kinds: ReadonlySet<FileKind | undefined>
+  readonly kinds: ReadonlySet<TerraformFileKind | undefined>
   /** It has regular `.tf`, `.tofu` or lock files, and is not hidden. */
   readonly isPlain: boolean
 }
 
 type ReadCandidate = Candidate & {
-  readonly needs: Needs
+  readonly needs: InitRequirements
   /** The variables that its sources depend on. */
   readonly variables: readonly string[]
 }
@@ -39,17 +39,17 @@ type ReadCandidate = Candidate & {
  * dependencies. The same reader runs here and in the mirror, so exactly the files that it opens are sent.
  * @throws CommandError (usage) if there is no configuration, or if the directory itself is unreadable or too large
  */
-export async function readConfigurationDirectory(
+export async function scanDirectoryForWarm(
   directory: string,
   {
     environment,
     ...options
-  }: Omit<WalkOptions, 'onSkipped'> & { readonly environment: Readonly<Record<string, string>> },
+  }: Omit<DirectoryWalkOptions, 'onSkipped'> & { readonly environment: Readonly<Record<string, string>> },
 ): Promise<Pick<WarmRequest, 'configuration' | 'configurationRoots' | 'checkout'>> {
   const local = new LocalDirectory(directory)
-  const notCovered: NotCovered[] = []
+  const notCovered: UncoveredDependency[] = []
   const candidates = findCandidates(local, { ...options, onSkipped: (skipped) => notCovered.push(skipped) })
-  const recorded = new RecordedFiles(local, environment)
+  const recorded = new RecordingFileReader(local, environment)
   const read = await readCandidates(candidates, recorded, local)
   for (const { path } of candidates.slice(read.length)) {
     const reason = `not read: one request is limited to ${MAX_FILES} files and ${MAX_BYTES / 1_000_000} MB`
@@ -57,15 +57,15 @@ export async function readConfigurationDirectory(
   }
   const required = listRequired(read)
   for (const [path, gap] of recorded.skipped) {
-    const fails = recorded.skippedConfiguration.has(path) && required.has(parentOf(path))
+    const fails = recorded.skippedConfiguration.has(path) && required.has(getParentPath(path))
     notCovered.push(fails ? { ...gap, item: path } : gap)
   }
   const roots = chooseRoots(read.filter(({ path }) => recorded.listed.get(path) !== undefined))
   if (roots.length === 0) {
     const [skipped] = notCovered
-    if (skipped !== undefined) throw wrongUse(`${posix.join(directory, skipped.file)}: ${skipped.reason}`)
+    if (skipped !== undefined) throw usageError(`${posix.join(directory, skipped.file)}: ${skipped.reason}`)
     const where = options.recursive ? 'in it or below it' : 'in it'
-    throw wrongUse(
+    throw usageError(
       `${directory} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`,
     )
   }
@@ -76,14 +76,14 @@ export async function readConfigurationDirectory(
   for (const { path, kinds, variables } of roots) {
     if (namesVariableFiles && kinds.has('terragruntUnit')) continue
     const unset = variables.filter((name) => !Object.hasOwn(environment, `TF_VAR_${name}`))
-    notCovered.push(...reportOtherVariableFiles(local, path, unset))
+    notCovered.push(...reportUnusedVarFiles(local, path, unset))
   }
   const optional = listOptional(read, roots, recorded)
   const usesPaths = [...recorded.texts.keys()].some(
-    (path) => kindOfFile(posix.basename(path)) === undefined || isTerragrunt(path),
+    (path) => getTerraformFileKind(posix.basename(path)) === undefined || isTerragrunt(path),
   )
   recordVersionFiles(read, recorded, local)
-  const checkout: Checkout = {
+  const checkout: WarmCheckoutInfo = {
     ...(usesPaths && { location: recorded.files.location }),
     ...(recorded.links.size > 0 && { links: Object.fromEntries(recorded.links) }),
     ...(Object.keys(environment).length > 0 && { environment }),
@@ -98,60 +98,70 @@ export async function readConfigurationDirectory(
   }
 }
 
-function findCandidates(local: LocalDirectory, options: WalkOptions): Candidate[] {
+function findCandidates(local: LocalDirectory, options: DirectoryWalkOptions): Candidate[] {
   const candidates: Candidate[] = []
   for (const { path, entries } of walkDirectories(local, options)) {
     const files = entries.filter(({ isDirectory }) => !isDirectory)
-    const kinds = new Set(files.map(({ name }) => kindOfFile(name)))
-    const hasPlainFile = files.some(({ name, isLink }) => !isLink && /^(?:module|lock)$/.test(kindOfFile(name) ?? ''))
-    if (ROOT_FILES.some((kind) => kinds.has(kind)))
+    const kinds = new Set(files.map(({ name }) => getTerraformFileKind(name)))
+    const hasPlainFile = files.some(
+      ({ name, isLink }) => !isLink && /^(?:module|lock)$/.test(getTerraformFileKind(name) ?? ''),
+    )
+    if (ROOT_FILE_KINDS.some((kind) => kinds.has(kind)))
       candidates.push({ path, kinds, isPlain: hasPlainFile && !/(?:^|\/)\./.test(path) })
   }
   return candidates
 }
 
 /** Reads one candidate after the other, as long as their files fit into a request. */
-async function readCandidates(candidates: readonly Candidate[], recorded: RecordedFiles, local: LocalDirectory) {
+async function readCandidates(candidates: readonly Candidate[], recorded: RecordingFileReader, local: LocalDirectory) {
   const tree = new SourceTree(recorded.files)
   const read: ReadCandidate[] = []
   for (const candidate of candidates) {
     const { path, kinds } = candidate
     const before = recorded.texts.size
-    const needs = new Needs()
+    const needs = new InitRequirements()
     for (const client of ['terraform', 'tofu'] as const) {
-      await readRoot({ tree, path }, { ...startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), needs })
+      await scanRootRequirements(
+        { tree, path },
+        { ...startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), needs },
+      )
     }
     if (kinds.has('terragruntStack')) readSharedFiles(path, recorded, local)
     // Terragrunt runs init in a copy of the module that a unit calls, so its variable files count too.
     const called = kinds.has('terragruntUnit') || kinds.has('terragruntStack') ? needs.called : []
     for (const directory of [path, ...called]) {
-      const variables = VariableFiles.of({ tree, path: directory }, recorded.listed.get(directory) ?? []).redacted()
-      if (variables !== undefined) recorded.record(joinPath(directory, 'terraform.tfvars'), variables)
+      const variables = AutoLoadedTfvars.of({ tree, path: directory }, recorded.listed.get(directory) ?? []).redacted()
+      if (variables !== undefined) recorded.record(joinSourcePath(directory, 'terraform.tfvars'), variables)
     }
     recorded.recordUsedVariables()
     if (recorded.texts.size > MAX_FILES || recorded.bytes > MAX_BYTES) {
       if (read.length === 0)
-        throw wrongUse(
+        throw usageError(
           `${posix.join(local.top, path)} has or references more than ${MAX_FILES} configuration files or 30 MB`,
         )
       for (const late of [...recorded.texts.keys()].slice(before)) recorded.texts.delete(late)
       break
     }
-    const { requested } = VariableFiles.of({ tree, path }, recorded.listed.get(path) ?? [])
+    const { requested } = AutoLoadedTfvars.of({ tree, path }, recorded.listed.get(path) ?? [])
     read.push({ ...candidate, needs, variables: requested })
   }
   return read
 }
 
 /** Version managers look in a directory and in those above it. A mirror that serves no programs ignores these files. */
-function recordVersionFiles(candidates: readonly Candidate[], recorded: RecordedFiles, local: LocalDirectory): void {
+function recordVersionFiles(
+  candidates: readonly Candidate[],
+  recorded: RecordingFileReader,
+  local: LocalDirectory,
+): void {
   const visited = new Set<string>()
   for (let { path } of candidates) {
-    for (; !visited.has(path) && local.contains(path); path = joinPath(path, '..')) {
+    for (; !visited.has(path) && local.contains(path); path = joinSourcePath(path, '..')) {
       visited.add(path)
-      const list = (below: string) => attempt(() => local.list(joinPath(path, below)).map(({ name }) => name))
+      const list = (below: string) =>
+        tryOrUndefined(() => local.list(joinSourcePath(path, below)).map(({ name }) => name))
       const files = listVersionFiles(process.env, list)
-        .map((name) => joinPath(path, name))
+        .map((name) => joinSourcePath(path, name))
         .filter((file) => local.find(file)?.kind === 'file')
       for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.recordVersionFile(file)
       if (posix.join(local.top, path) === '/') break
@@ -160,9 +170,10 @@ function recordVersionFiles(candidates: readonly Candidate[], recorded: Recorded
 }
 
 /** The units of a stack may be in other repositories, and include any `.hcl` file from its directory upward. */
-function readSharedFiles(stack: string, recorded: RecordedFiles, local: LocalDirectory): void {
-  for (let path = stack; local.contains(path); path = joinPath(path, '..')) {
-    for (const { name } of local.list(path)) if (/^[^.].*\.hcl$/.test(name)) recorded.files.read(joinPath(path, name))
+function readSharedFiles(stack: string, recorded: RecordingFileReader, local: LocalDirectory): void {
+  for (let path = stack; local.contains(path); path = joinSourcePath(path, '..')) {
+    for (const { name } of local.list(path))
+      if (/^[^.].*\.hcl$/.test(name)) recorded.files.read(joinSourcePath(path, name))
     if (posix.join(local.top, path) === '/') return
   }
 }
@@ -185,7 +196,11 @@ function chooseRoots(candidates: readonly ReadCandidate[]): ReadCandidate[] {
  * Only plain configuration decides the exit code: that of the named directory if it has any, otherwise the roots below
  * it. The rest is best effort, unless there is no plain configuration at all.
  */
-function listOptional(all: readonly Candidate[], roots: readonly ReadCandidate[], recorded: RecordedFiles): string[] {
+function listOptional(
+  all: readonly Candidate[],
+  roots: readonly ReadCandidate[],
+  recorded: RecordingFileReader,
+): string[] {
   if (!all.some(({ isPlain }) => isPlain)) return []
   const isTopPlain = all.some(({ path, isPlain }) => path === '' && isPlain)
   const called = new Set(roots.flatMap(({ needs }) => [...needs.called]))
@@ -197,7 +212,7 @@ function listOptional(all: readonly Candidate[], roots: readonly ReadCandidate[]
   const files = [...recorded.texts.keys()].filter(
     (path) =>
       recorded.linkedFiles.has(path) ||
-      !/^(?:module|lock|test|variables)$/.test(kindOfFile(posix.basename(path)) ?? ''),
+      !/^(?:module|lock|test|variables)$/.test(getTerraformFileKind(posix.basename(path)) ?? ''),
   )
   return [...roots.filter((root) => !decides(root)).map(({ path }) => path), ...files]
 }

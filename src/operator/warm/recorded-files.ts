@@ -1,13 +1,13 @@
 import { readFileSync, statSync } from 'node:fs'
 import { join, posix, sep } from 'node:path'
-import type { NotCovered } from '../../admin-api/jobs.ts'
-import { decodeText } from '../../base/files/text-file.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
-import type { Entry, LocalDirectory } from '../../command-line/local-directory.ts'
-import { kindOfFile } from '../../terraform/hcl/file-names.ts'
-import { joinPath, parentOf, type SourceFiles } from '../../terraform/hcl/source-tree.ts'
-import { NamedVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
-import type { ObjectValue } from '../../terraform/hcl/value.ts'
+import type { UncoveredDependency } from '../../admin-api/jobs.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { usageError } from '../../command-line/command-error.ts'
+import type { LocalDirectory, LocalDirectoryEntry } from '../../command-line/local-directory.ts'
+import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
+import { getParentPath, joinSourcePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
+import { TerragruntVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
+import type { HclObjectValue } from '../../terraform/hcl/value.ts'
 import { redactVersionFile } from '../../terraform/protocol/version-files.ts'
 
 /** The API's limits. */
@@ -17,23 +17,23 @@ const MAX_PATH_LENGTH = 1_000
 const PULL_THROUGH = 'or run init through the mirror before you export.'
 
 /** Reads the files of a local directory, and records what the mirror needs in order to come to the same results. */
-export class RecordedFiles {
+export class RecordingFileReader {
   /** By path, in the order of reading. A file whose existence alone mattered is empty. */
   readonly texts = new Map<string, string>()
   /** Called directories that are symbolic links, and where they lead. */
   readonly links = new Map<string, string>()
   readonly linkedFiles = new Set<string>()
   /** By path. */
-  readonly skipped = new Map<string, NotCovered>()
+  readonly skipped = new Map<string, UncoveredDependency>()
   /** The skipped configuration and lock files that are not links, so that `init` certainly reads them. */
   readonly skippedConfiguration = new Set<string>()
   /** The configuration files of each directory that was listed. */
   readonly listed = new Map<string, readonly string[] | undefined>()
   /** The size of `texts` as JSON. */
   bytes = 0
-  readonly files: SourceFiles
+  readonly files: SourceFileSystem
   readonly #local: LocalDirectory
-  readonly #variableFiles = new Map<string, NamedVariableFile>()
+  readonly #variableFiles = new Map<string, TerragruntVariableFile>()
 
   constructor(local: LocalDirectory, environment: Readonly<Record<string, string>>) {
     const slashed = (path: string) => posix.join('/', path.replaceAll(sep, '/'))
@@ -58,20 +58,20 @@ export class RecordedFiles {
     return this.listed.get(directory)
   }
 
-  #isUsableConfigFile(directory: string, { name, kind, isLink, isDirectory }: Entry): boolean {
-    if (isDirectory || kindOfFile(name) === undefined) return false
+  #isUsableConfigFile(directory: string, { name, kind, isLink, isDirectory }: LocalDirectoryEntry): boolean {
+    if (isDirectory || getTerraformFileKind(name) === undefined) return false
     // A variable file that cannot be read only matters if a source needs a variable, which is then reported.
-    if (kindOfFile(name) === 'variables') return kind !== 'broken'
-    const path = joinPath(directory, name)
+    if (getTerraformFileKind(name) === 'variables') return kind !== 'broken'
+    const path = joinSourcePath(directory, name)
     if (this.#local.find(path) === undefined)
       this.#skip(path, 'its name is not UTF-8, or its directory lacks the execute permission')
     if (this.#read(path) !== undefined) return true
-    if (kind === 'file' && !isLink && /^(?:module|lock)$/.test(kindOfFile(name) ?? ''))
+    if (kind === 'file' && !isLink && /^(?:module|lock)$/.test(getTerraformFileKind(name) ?? ''))
       this.skippedConfiguration.add(path)
     return false
   }
 
-  #entries(directory: string): Entry[] {
+  #entries(directory: string): LocalDirectoryEntry[] {
     try {
       return this.#local.list(directory)
     } catch (error) {
@@ -86,7 +86,7 @@ export class RecordedFiles {
     if (known) return known
     const entry = this.#local.find(path)
     if (entry === undefined || entry.isDirectory) return undefined
-    const kind = kindOfFile(posix.basename(path))
+    const kind = getTerraformFileKind(posix.basename(path))
     if (entry.kind === 'broken') return this.#skip(path, 'the symbolic link is broken', 'Correct or remove the link.')
     // Configuration may call modules anywhere, but must not make this command send arbitrary files.
     if (entry.kind === 'outside' || (kind === undefined && !this.#local.contains(path) && !this.#isSharedHcl(path))) {
@@ -107,10 +107,10 @@ export class RecordedFiles {
         'Correct its permissions.',
       )
     }
-    const decoded = decodeText(bytes)
+    const decoded = tryDecodeTextFile(bytes)
     if ('problem' in decoded) {
-      const isOwn = parentOf(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
-      if (isOwn) throw wrongUse(`${file} ${decoded.problem}`)
+      const isOwn = getParentPath(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
+      if (isOwn) throw usageError(`${file} ${decoded.problem}`)
       return this.#skip(path, `it ${decoded.problem}`, 'Correct the file.')
     }
     if (entry.isLink) this.linkedFiles.add(path)
@@ -119,10 +119,10 @@ export class RecordedFiles {
     return decoded.text
   }
 
-  #variables(path: string): ObjectValue | undefined {
+  #variables(path: string): HclObjectValue | undefined {
     if (!this.#variableFiles.has(path)) {
       const text = this.#read(path, true)
-      if (text !== undefined) this.#variableFiles.set(path, new NamedVariableFile(path, text))
+      if (text !== undefined) this.#variableFiles.set(path, new TerragruntVariableFile(path, text))
     }
     return this.#variableFiles.get(path)?.values()
   }
@@ -168,7 +168,7 @@ export class RecordedFiles {
   }
 
   #skip(file: string, reason: string, remedy = `Change that, ${PULL_THROUGH}`): undefined {
-    if (kindOfFile(posix.basename(file)) !== 'variables')
+    if (getTerraformFileKind(posix.basename(file)) !== 'variables')
       this.skipped.set(file, { file, reason: `not read: ${reason}`, remedy })
     // An empty text would be mistaken for the file's content.
     this.texts.delete(file)

@@ -1,15 +1,15 @@
 import { posix } from 'node:path'
 import { WarmRequest } from '../../admin-api/warm.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { wrongUse } from '../../command-line/command-error.ts'
+import { usageError } from '../../command-line/command-error.ts'
 import { readTextFile } from '../../command-line/text-files.ts'
-import { isTofuFile, kindOfFile } from '../../terraform/hcl/file-names.ts'
-import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import { getTerraformFileKind, isTofuFile } from '../../terraform/hcl/file-names.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
-import { parseWarmList, parseWarmSource, parseWarmWords } from '../../terraform/protocol/warm-source.ts'
-import { readConfigurationDirectory } from './configuration-directory.ts'
+import { parseWarmArguments, parseWarmList, parseWarmSource } from '../../terraform/protocol/warm-source.ts'
+import { scanDirectoryForWarm } from './configuration-directory.ts'
 
-export interface WarmSelection {
+export interface WarmCommandArguments {
   /** Providers and at most one directory. */
   readonly args: readonly string[]
   readonly module: readonly string[]
@@ -19,7 +19,7 @@ export interface WarmSelection {
   readonly platform: readonly string[]
   readonly followModules: boolean
   /** The clients that will use it; by default, the files of a configuration decide. */
-  readonly for?: readonly Client[]
+  readonly for?: readonly TerraformOrTofu[]
   /** Whether to look for roots below the directory; true by default. */
   readonly recursive?: boolean
   readonly exclude?: readonly string[]
@@ -30,29 +30,29 @@ export interface WarmSelection {
 }
 
 /** @throws CommandError (usage) */
-export async function readWarmRequest(selection: WarmSelection): Promise<WarmRequest> {
+export async function buildWarmRequest(selection: WarmCommandArguments): Promise<WarmRequest> {
   try {
     return await readSelection(selection)
   } catch (error) {
-    throw isMirrorError(error) && error.is('REQUEST_INVALID') ? wrongUse(error.message) : error
+    throw isMirrorError(error) && error.is('REQUEST_INVALID') ? usageError(error.message) : error
   }
 }
 
-async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
+async function readSelection(selection: WarmCommandArguments): Promise<WarmRequest> {
   const { args, module: modules, lockFile, fromFile, followModules, dryRun } = selection
   const { recursive = true, exclude = [], env = [] } = selection
   const clients = [...new Set(selection.for)]
   const directories = args.filter(isDirectory)
   const [directory] = directories
-  if (directories.length > 1) throw wrongUse('name one directory at a time, or their parent directory')
+  if (directories.length > 1) throw usageError('name one directory at a time, or their parent directory')
   if (directory === undefined && (!recursive || exclude.length + env.length > 0))
-    throw wrongUse('--no-recursive, --exclude and --env need a directory')
+    throw usageError('--no-recursive, --exclude and --env need a directory')
   const configuration =
     directory === undefined
       ? {}
-      : await readConfigurationDirectory(directory, { recursive, exclude, environment: readEnvironment(env) })
+      : await scanDirectoryForWarm(directory, { recursive, exclude, environment: readEnvironment(env) })
   const lists = await Promise.all(fromFile.map(async (file) => parseWarmList(await readTextFile(file), file)))
-  const named = [parseWarmWords(args.filter((word) => !isDirectory(word))), ...lists]
+  const named = [parseWarmArguments(args.filter((word) => !isDirectory(word))), ...lists]
   const request = {
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
@@ -65,13 +65,13 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
   }
   const isEmpty = [request.providers, request.modules, request.lockFiles].every((list) => list.length === 0)
   if (isEmpty && directory === undefined) {
-    if (fromFile.length > 0) throw wrongUse(`nothing to warm: there are no items in ${fromFile.join(', ')}`)
-    throw wrongUse('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
+    if (fromFile.length > 0) throw usageError(`nothing to warm: there are no items in ${fromFile.join(', ')}`)
+    throw usageError('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
   }
   const parsed = WarmRequest.safeParse(request)
   if (parsed.success) return parsed.data
   const [issue] = parsed.error.issues
-  throw wrongUse(`${issue?.path.join('.')}: ${issue?.message}`)
+  throw usageError(`${issue?.path.join('.')}: ${issue?.message}`)
 }
 
 /**
@@ -80,10 +80,10 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
  */
 function guardAgainstOlderMirrors(
   sent: Partial<WarmRequest>,
-  { strict, env = [] }: WarmSelection,
+  { strict, env = [] }: WarmCommandArguments,
 ): Partial<WarmRequest> {
   const names = Object.keys(sent.configuration ?? {}).map((path) => posix.basename(path))
-  const kinds = new Set(names.map(kindOfFile))
+  const kinds = new Set(names.map(getTerraformFileKind))
   const hasArguments = env.some((each) => /^TF_CLI_ARGS(?:_init)?=.*-var/s.test(each))
   return {
     ...((kinds.has('lock') || names.some(isTofuFile)) && { configurationRoots: [''] }),
@@ -102,7 +102,7 @@ function readEnvironment(assignments: readonly string[]): Record<string, string>
   return Object.fromEntries(
     assignments.map((assignment) => {
       const [, name, value] = /^([^=]+)=(.*)$/s.exec(assignment) ?? []
-      if (name === undefined || value === undefined) throw wrongUse('--env: expected NAME=VALUE')
+      if (name === undefined || value === undefined) throw usageError('--env: expected NAME=VALUE')
       return [name, value]
     }),
   )
@@ -110,14 +110,14 @@ function readEnvironment(assignments: readonly string[]): Record<string, string>
 
 function readPlatforms(platforms: readonly string[]): string[] {
   if (platforms.includes('all')) {
-    if (platforms.length > 1) throw wrongUse('--platform all cannot be combined with other platforms')
+    if (platforms.length > 1) throw usageError('--platform all cannot be combined with other platforms')
     return ['*']
   }
   for (const platform of platforms) {
     try {
       parsePlatform(platform)
     } catch (error) {
-      throw isMirrorError(error) ? wrongUse(`--platform: ${error.message}, e.g. linux_amd64, or all`) : error
+      throw isMirrorError(error) ? usageError(`--platform: ${error.message}, e.g. linux_amd64, or all`) : error
     }
   }
   return [...platforms]

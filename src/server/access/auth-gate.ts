@@ -1,15 +1,15 @@
 import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { MirrorError, messageOf } from '../../base/errors.ts'
+import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { nameOf, type TokenHolder } from '../../base/token-holder.ts'
+import { getTokenHolderName, type TokenHolder } from '../../base/token-holder.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
-import type { View } from '../mirror/view.ts'
-import { rulesOf } from './claims.ts'
-import type { Caller, Credentials, Gate, LoginAccount, SignedOwner } from './gate.ts'
-import type { Identities } from './identities.ts'
-import type { SignedLinks } from './signed-links.ts'
+import type { CallerView } from '../mirror/view.ts'
+import { getIdentityMatchRules } from './claims.ts'
+import type { AccessGate, LinkOrSessionOwner, LoginAccount, RequestCaller, RequestCredentials } from './gate.ts'
+import type { JwtVerifier } from './identities.ts'
+import type { LinkSigner } from './signed-links.ts'
 
 const MAX_CACHED_JWTS = 10_000
 /** A static token, even in stray quotes, or a JWT that was cut off. */
@@ -20,10 +20,10 @@ export interface AuthGateParts {
   readonly auth: AuthConfig
   readonly isStrict: boolean
   /** The view of a named policy, or of the global policy alone. */
-  readonly getPolicyView: (policy: string | undefined) => View
-  readonly links: SignedLinks
+  readonly getPolicyView: (policy: string | undefined) => CallerView
+  readonly links: LinkSigner
   /** Undefined if no OIDC identities are configured. */
-  readonly identities: Identities | undefined
+  readonly identities: JwtVerifier | undefined
   /** Who a session's cookie belongs to, if it is valid. */
   readonly findSession: (cookie: string) => { owner: LoginAccount; holder: TokenHolder | undefined } | undefined
   readonly now: () => number
@@ -31,8 +31,8 @@ export interface AuthGateParts {
 }
 
 /** A static token or an identity. */
-interface Account extends SignedOwner {
-  readonly caller: Caller
+interface Account extends LinkOrSessionOwner {
+  readonly caller: RequestCaller
   readonly expires?: number
   readonly revoked?: boolean
   readonly inPath?: boolean
@@ -42,14 +42,14 @@ interface Account extends SignedOwner {
  * Authenticates the callers of a mirror with `auth`. The order of precedence is: signed link, token in the path,
  * session, header. A session comes before the header because a browser keeps sending a password that was once entered.
  */
-export class AuthGate implements Gate {
-  readonly anonymous: Caller | undefined
+export class AuthGate implements AccessGate {
+  readonly anonymous: RequestCaller | undefined
   readonly #parts: AuthGateParts
   readonly #accounts = new Map<string, Account>()
   /** Static tokens, by digest. Only digests are compared, so the timing of a lookup reveals nothing about any token. */
   readonly #tokens = new Map<string, Account>()
   /** Verified JWTs, by digest. */
-  readonly #jwts = new LRUCache<string, { caller: Caller; validUntil: number }>({ max: MAX_CACHED_JWTS })
+  readonly #jwts = new LRUCache<string, { caller: RequestCaller; validUntil: number }>({ max: MAX_CACHED_JWTS })
 
   constructor(parts: AuthGateParts) {
     const { auth, getPolicyView } = parts
@@ -59,10 +59,16 @@ export class AuthGate implements Gate {
       this.#tokens.set(token.sha256, this.#addAccount({ ...token, name, fingerprint: token.sha256 }, token.policy))
     }
     for (const each of auth.identities)
-      this.#addAccount({ name: each.name, fingerprint: JSON.stringify(rulesOf(each)) }, each.policy)
+      this.#addAccount({ name: each.name, fingerprint: JSON.stringify(getIdentityMatchRules(each)) }, each.policy)
   }
 
-  identify({ token, pathToken, link, session, requiredIdentity }: Credentials): Caller | Promise<Caller> {
+  identify({
+    token,
+    pathToken,
+    link,
+    session,
+    requiredIdentity,
+  }: RequestCredentials): RequestCaller | Promise<RequestCaller> {
     if (link !== undefined) return this.#byLink(link, token)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
@@ -75,7 +81,7 @@ export class AuthGate implements Gate {
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
   }
 
-  #byLink(link: string, token: string | undefined): Caller {
+  #byLink(link: string, token: string | undefined): RequestCaller {
     const { owner, assertScope } = this.#parts.links.verify(link, this.#accounts)
     const { fields, view } = this.#admit(owner)
     // `exec` also sends its JWT, which names the project.
@@ -83,7 +89,7 @@ export class AuthGate implements Gate {
     return { fields: known?.caller === owner.name ? known : fields, view, assertScope }
   }
 
-  #byPath(token: string): Caller {
+  #byPath(token: string): RequestCaller {
     const account = this.#tokens.get(hash('sha256', token))
     if (account === undefined) return this.#handleUnknownToken(token)
     const caller = this.#admit(account)
@@ -92,7 +98,7 @@ export class AuthGate implements Gate {
     throw new MirrorError('TOKEN_REFUSED', message, { caller: account.name })
   }
 
-  #byHeader(token: string, requiredIdentity?: string): Caller | Promise<Caller> {
+  #byHeader(token: string, requiredIdentity?: string): RequestCaller | Promise<RequestCaller> {
     const digest = hash('sha256', token)
     const account = this.#tokens.get(digest)
     if (account !== undefined) return this.#admit(account)
@@ -105,7 +111,12 @@ export class AuthGate implements Gate {
     return (token.startsWith('eyJ') && this.anonymous) || this.#handleUnknownToken(token)
   }
 
-  async #byJwt(identities: Identities, token: string, digest: string, requiredIdentity?: string): Promise<Caller> {
+  async #byJwt(
+    identities: JwtVerifier,
+    token: string,
+    digest: string,
+    requiredIdentity?: string,
+  ): Promise<RequestCaller> {
     const decision = await identities.verify(token, requiredIdentity)
     if (decision === undefined) return this.#handleUnknownToken(token, requiredIdentity)
     if (decision.result === 'yes') {
@@ -118,10 +129,13 @@ export class AuthGate implements Gate {
     const { fields, cause } = decision.error
     if (fields.holder === undefined) return this.anonymous
     // If the job then cannot find an item, the operator searches for its project.
-    return ignoreToken(this.anonymous, { project: nameOf(fields.holder), ignoredToken: messageOf(cause) })
+    return ignoreToken(this.anonymous, {
+      project: getTokenHolderName(fields.holder),
+      ignoredToken: getErrorMessage(cause),
+    })
   }
 
-  #createIdentityCaller({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {
+  #createIdentityCaller({ name, issuer }: IdentityConfig, holder: TokenHolder): RequestCaller {
     const caller = this.#accounts.get(name)?.caller
     if (caller === undefined) throw new Error(`there is no identity ${name}`)
     const view = { ...caller.view, id: `${caller.view.id} ${JSON.stringify(holder)}` }
@@ -130,7 +144,7 @@ export class AuthGate implements Gate {
   }
 
   /** With a `host` block, clients send the origin's token. That must not lock them out of anonymous access. */
-  #handleUnknownToken(token: string, required?: string): Caller {
+  #handleUnknownToken(token: string, required?: string): RequestCaller {
     const isOurs = required || (this.#parts.isStrict && OWN_TOKEN.test(token))
     const hint = this.#parts.auth.login ? `; "terraform login" works only if the provider's access tokens are JWTs` : ''
     if (this.anonymous && !isOurs) return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })
@@ -138,7 +152,7 @@ export class AuthGate implements Gate {
     throw new MirrorError('TOKEN_UNKNOWN', message + hint, {})
   }
 
-  #admit({ name, caller, revoked, expires }: Account): Caller {
+  #admit({ name, caller, revoked, expires }: Account): RequestCaller {
     if (revoked) throw new MirrorError('TOKEN_REVOKED', `the token was revoked; ${ASK_OPERATOR}`, { caller: name })
     if (expires === undefined || this.#parts.now() < expires) return caller
     const message = `the token expired at ${new Date(expires).toISOString()}; ${ASK_OPERATOR}`
@@ -148,7 +162,7 @@ export class AuthGate implements Gate {
   #addAccount(owner: Omit<Account, 'caller'>, policy: string | undefined): Account {
     const { getPolicyView, links } = this.#parts
     const view = getPolicyView(policy)
-    const caller: Caller = {
+    const caller: RequestCaller = {
       fields: { caller: owner.name },
       view: { ...view, id: `${view.id}/${owner.name}` },
       signLink: (scope) => links.sign(owner, scope),
@@ -160,6 +174,6 @@ export class AuthGate implements Gate {
 }
 
 /** An anonymous caller whose token is unusable. The log, the console and Terramirror commands report that. */
-function ignoreToken({ view }: Caller, fields: Caller['fields']): Caller {
+function ignoreToken({ view }: RequestCaller, fields: RequestCaller['fields']): RequestCaller {
   return { fields, view: { ...view, id: `${view.id} ${JSON.stringify(fields)}` } }
 }

@@ -1,17 +1,17 @@
 import { decodeJwt } from 'jose'
 import { LRUCache } from 'lru-cache'
 import * as oidc from 'openid-client'
-import { Budget } from '../../base/concurrency/budget.ts'
-import { attempt, isMirrorError, MirrorError } from '../../base/errors.ts'
+import { ResourceBudget } from '../../base/concurrency/budget.ts'
+import { isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { nameOf } from '../../base/token-holder.ts'
+import { getTokenHolderName } from '../../base/token-holder.ts'
 import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
-import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE, resembles } from '../../terraform/protocol/login.ts'
+import { CLOCK_SKEW_SECONDS, claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
-import { rulesOf } from './claims.ts'
-import type { BrowserLogin, LoginAccount, PendingSignIn, SignedIn } from './gate.ts'
-import type { Identities } from './identities.ts'
+import { getIdentityMatchRules } from './claims.ts'
+import type { BrowserLogin, LoginAccount, PendingSignIn, SignedInUser } from './gate.ts'
+import type { JwtVerifier } from './identities.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
 const DISCOVERY_FRESH_MS = 600_000
@@ -26,7 +26,7 @@ export interface BrowserLoginParts {
   readonly identity: IdentityConfig
   /** All identities of its issuer, in order. */
   readonly candidates: readonly IdentityConfig[]
-  readonly identities: Identities
+  readonly identities: JwtVerifier
   readonly withClient: <T>(work: (client: OriginClient) => Promise<T>) => Promise<T>
 }
 
@@ -34,7 +34,7 @@ export interface BrowserLoginParts {
 export class OidcBrowserLogin implements BrowserLogin {
   readonly accounts: readonly LoginAccount[]
   readonly #parts: BrowserLoginParts
-  readonly #redemptions = new Budget({
+  readonly #redemptions = new ResourceBudget({
     name: `sign-ins (${MAX_REDEMPTIONS} at a time)`,
     total: MAX_REDEMPTIONS,
     maxWaitMs: 5_000,
@@ -47,7 +47,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 
   constructor(parts: BrowserLoginParts) {
     this.#parts = parts
-    const rules = parts.candidates.map(rulesOf)
+    const rules = parts.candidates.map(getIdentityMatchRules)
     // The first match wins, so a change to an earlier identity also decides whether a person still belongs to this one.
     this.accounts = parts.candidates.map((identity, index) => ({
       name: identity.name,
@@ -61,7 +61,7 @@ export class OidcBrowserLogin implements BrowserLogin {
     const [state, nonce, verifier] = [oidc.randomState(), oidc.randomNonce(), oidc.randomPKCECodeVerifier()]
     const url = oidc.buildAuthorizationUrl(await this.#discovered.forceFetch(''), {
       ...parameters,
-      scope: [...new Set(['openid', ...scopes])].filter((scope) => scope !== OFFLINE_SCOPE).join(' '),
+      scope: [...new Set(['openid', ...scopes])].filter((scope) => scope !== OFFLINE_ACCESS_SCOPE).join(' '),
       redirect_uri: redirectUri,
       state,
       nonce,
@@ -73,7 +73,7 @@ export class OidcBrowserLogin implements BrowserLogin {
     return { url, pending: { state, nonce, verifier, redirectUri } }
   }
 
-  async finish({ state, nonce, verifier, redirectUri }: PendingSignIn, query: string): Promise<SignedIn> {
+  async finish({ state, nonce, verifier, redirectUri }: PendingSignIn, query: string): Promise<SignedInUser> {
     const { login, identity, identities } = this.#parts
     using _redemption = await this.#redemptions.acquire()
     const { resource } = login.parameters
@@ -86,7 +86,7 @@ export class OidcBrowserLogin implements BrowserLogin {
         resource ? { resource } : {},
       )
       .catch((error: Error) => Promise.reject(toSignInError(error, identity.issuer)))
-    const isOurs = resembles(attempt(() => decodeJwt(accessToken))?.aud, identity.audience)
+    const isOurs = claimMatchesLoosely(tryOrUndefined(() => decodeJwt(accessToken))?.aud, identity.audience)
     // An ID token is issued for the client that requested it, and the grant has checked that.
     const byId = await identities.verify(idToken, undefined, identity.audience)
     const decisions = [byId, isOurs ? await identities.verify(accessToken) : undefined]
@@ -128,7 +128,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 function toSignInError(error: Error, issuer: string): MirrorError {
   if (isMirrorError(error) && error.is('TOKEN_REFUSED')) {
     const { holder = {}, reason } = error.fields
-    const message = `this mirror does not accept your account: ${reason}; ask its operator about ${nameOf(holder)} and this request id`
+    const message = `this mirror does not accept your account: ${reason}; ask its operator about ${getTokenHolderName(holder)} and this request id`
     return new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
   }
   const known = [error, error.cause].find((each) => isMirrorError(each))

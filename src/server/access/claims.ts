@@ -3,23 +3,23 @@ import type { TokenHolder } from '../../base/token-holder.ts'
 import { isMandatoryClaim } from '../../config/auth-rules.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
-import { resembles } from '../../terraform/protocol/login.ts'
+import { claimMatchesLoosely } from '../../terraform/protocol/login.ts'
 
 /** Unless the result is yes, `mismatch` says why, for operators. `missing` names a claim that the token lacks. */
-export type Match = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: string; missing?: string }>
+export type ClaimsMatch = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: string; missing?: string }>
 
 /** Compares the issuer, the audience and the claims of a token with an identity. */
-export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStrict = false): Match {
+export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStrict = false): ClaimsMatch {
   const { name, issuer, audience, admin } = identity
   // Some providers mark every email address as unverified, so only an admin role requires verification.
   const verified = admin && trustsUnverifiedEmail(identity, claims) && { email_verified: 'true' }
-  const unmatched = findUnmatched({ ...identity.claims, ...verified }, claims)
+  const unmatched = findUnmatchedClaims({ ...identity.claims, ...verified }, claims)
   const differing = unmatched.find(([claim]) => !isClaimOmitted(claims, claim, isStrict))
   const misdirected = claims.iss === issuer ? ['aud', audience] : ['iss', issuer]
-  const certain = isAddressedTo(identity, claims) ? differing : misdirected
+  const certain = matchesIssuerAndAudience(identity, claims) ? differing : misdirected
   const [claim, pattern] = certain ?? unmatched[0] ?? []
   if (claim === undefined) return { result: 'yes' }
-  const value = JSON.stringify(findClaim(claims, claim))?.slice(0, 120)
+  const value = JSON.stringify(findJwtClaim(claims, claim))?.slice(0, 120)
   const mismatch = `${name} requires ${claim} to match "${pattern}", but the claim is ${value ?? 'missing'} for ${toPrintableName(claims.sub)}`
   return { result: certain ? 'no' : 'undecided', mismatch, ...(!(certain && value) && { missing: claim }) }
 }
@@ -33,17 +33,19 @@ function isClaimOmitted(claims: JWTPayload, name: string, isStrict: boolean): bo
 }
 
 /** True if the token would match the identity, but for the spelling of its audience or issuer. */
-export function isMisspelledFor(identity: IdentityConfig, claims: JWTPayload): boolean {
+export function hasMisspelledIssuerOrAudience(identity: IdentityConfig, claims: JWTPayload): boolean {
   const { result } = matchClaims(identity, { ...claims, iss: identity.issuer, aud: identity.audience })
-  return result !== 'no' && resembles(claims.aud, identity.audience) && !isAddressedTo(identity, claims)
+  return (
+    result !== 'no' && claimMatchesLoosely(claims.aud, identity.audience) && !matchesIssuerAndAudience(identity, claims)
+  )
 }
 
 /** The settings that an identity's links and sessions are bound to. */
-export function rulesOf({ issuer, audience, claims }: IdentityConfig): unknown[] {
+export function getIdentityMatchRules({ issuer, audience, claims }: IdentityConfig): unknown[] {
   return [issuer, audience, Object.entries(claims).sort()]
 }
 
-export function isAddressedTo({ issuer, audience }: IdentityConfig, { iss, aud }: JWTPayload): boolean {
+export function matchesIssuerAndAudience({ issuer, audience }: IdentityConfig, { iss, aud }: JWTPayload): boolean {
   return iss === issuer && [aud].flat().includes(audience)
 }
 
@@ -55,7 +57,7 @@ export function trustsUnverifiedEmail({ claims: required }: IdentityConfig, clai
  * The value of a claim, or undefined. `name` is a top-level name, a dotted path (`realm_access.roles`) or a JSON
  * pointer (`/realm_access/roles`). Names may contain dots (`kubernetes.io.namespace`), and the longest name wins.
  */
-export function findClaim(claims: unknown, name: string): unknown {
+export function findJwtClaim(claims: unknown, name: string): unknown {
   const whole = getOwnProperty(claims, name)
   if (whole !== undefined) return whole
   if (name.startsWith('/')) {
@@ -67,7 +69,7 @@ export function findClaim(claims: unknown, name: string): unknown {
   }
   for (let dot = name.lastIndexOf('.'); dot > 0; dot = name.lastIndexOf('.', dot - 1)) {
     const parent = getOwnProperty(claims, name.slice(0, dot))
-    if (parent !== undefined) return findClaim(parent, name.slice(dot + 1))
+    if (parent !== undefined) return findJwtClaim(parent, name.slice(dot + 1))
   }
   return undefined
 }
@@ -87,20 +89,20 @@ const USER_CLAIMS = ['email', 'preferred_username', 'upn', 'unique_name']
 const MAX_NAME_LENGTH = 300
 
 /** Whom a token was issued to. */
-export function findHolder(claims: unknown): TokenHolder {
+export function getTokenHolder(claims: unknown): TokenHolder {
   const findText = (names: readonly string[]): string =>
     toPrintableName(
-      names.map((name) => findClaim(claims, name)).find((value) => typeof value === 'string' && value !== ''),
+      names.map((name) => findJwtClaim(claims, name)).find((value) => typeof value === 'string' && value !== ''),
     )
   const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !hasUnverifiedEmail(claims)))
   const project = findText(PROJECT_CLAIMS)
-  const subject = toPrintableName(findClaim(claims, 'sub'))
+  const subject = toPrintableName(findJwtClaim(claims, 'sub'))
   return { subject, ...(project && { project }), ...(user && { user }) }
 }
 
 /** If people can enter their own email address, an unverified address may belong to a colleague. */
 function hasUnverifiedEmail(claims: unknown): boolean {
-  return findUnmatched({ email_verified: 'false' }, claims).length === 0
+  return findUnmatchedClaims({ email_verified: 'false' }, claims).length === 0
 }
 
 function toPrintableName(claim: unknown): string {
@@ -113,9 +115,9 @@ function toPrintableName(claim: unknown): string {
 const EMAIL_CLAIMS = ['email', 'upn']
 
 /** The entries of `patterns` that the claims do not match. For a list, such as `groups`, one element must match. */
-export function findUnmatched(patterns: Readonly<Record<string, string>>, claims: unknown): [string, string][] {
+export function findUnmatchedClaims(patterns: Readonly<Record<string, string>>, claims: unknown): [string, string][] {
   return Object.entries(patterns).filter(([name, pattern]) => {
-    const values = [findClaim(claims, name)].flat().filter((each) => each !== undefined && typeof each !== 'object')
+    const values = [findJwtClaim(claims, name)].flat().filter((each) => each !== undefined && typeof each !== 'object')
     const normalize = EMAIL_CLAIMS.includes(name) ? toAsciiLowerCase : String
     return !values.some((each) => matchesGlob(normalize(pattern), normalize(`${each}`)))
   })

@@ -1,20 +1,20 @@
 import type { Config } from '../../config/schema.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
-import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
-import type { GitAlias, GitHostUrls } from '../../terraform/protocol/git-rules.ts'
+import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
+import type { GitHostUrls, GitUrlAlias } from '../../terraform/protocol/git-rules.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
-import { PROGRAMS } from '../../terraform/protocol/programs.ts'
-import { matchesRepository, narrowToPath } from '../../terraform/protocol/repository-patterns.ts'
-import type { CachedModules } from '../mirror/modules/cached-modules.ts'
-import type { FleetModules } from '../mirror/modules/module-fleet.ts'
-import { findVisible, type View } from '../mirror/view.ts'
-import { policiesOf } from './policies.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
+import { MIRRORED_PROGRAMS } from '../../terraform/protocol/programs.ts'
+import { matchesRepositoryPatterns, narrowPatternToPath } from '../../terraform/protocol/repository-patterns.ts'
+import type { ModuleStore } from '../mirror/modules/cached-modules.ts'
+import type { FleetModuleSync } from '../mirror/modules/module-fleet.ts'
+import { type CallerView, findIfVisible } from '../mirror/view.ts'
+import { getApplicablePolicies } from './policies.ts'
 
 /** The origins, repositories and programs that a caller may use, by the current configuration. */
-export function createClientProfile(config: Config, view: View): ClientProfile {
-  const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => policiesOf(config, name))
+export function createClientProfile(config: Config, view: CallerView): ClientProfile {
+  const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => getApplicablePolicies(config, name))
   const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
   const git = Object.entries(config.git).flatMap(([host, settings]) => {
     const { include = [], url, aliases = [] }: GitHostUrls = settings
@@ -23,20 +23,23 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
     const whole = include.filter(isAllowed)
     const narrower = policyPatterns
       .flatMap((pattern) => (pattern.startsWith(`${host}/`) ? [pattern.slice(host.length + 1)] : []))
-      .filter((path) => matchesRepository(include, { host, path }) && !matchesRepository(whole, { host, path }))
+      .filter(
+        (path) =>
+          matchesRepositoryPatterns(include, { host, path }) && !matchesRepositoryPatterns(whole, { host, path }),
+      )
     const patterns = [...whole, ...narrower.filter(isAllowed)]
-    const leadsToAllowed = ({ path }: GitAlias): boolean =>
+    const leadsToAllowed = ({ path }: GitUrlAlias): boolean =>
       !path ||
       view.filter === undefined ||
-      patterns.flatMap((pattern) => narrowToPath(pattern, { host, path }) ?? []).some(isAllowed)
+      patterns.flatMap((pattern) => narrowPatternToPath(pattern, { host, path }) ?? []).some(isAllowed)
     const others = [...aliases.filter(leadsToAllowed), ...(url === undefined ? [] : [{ prefix: url }])]
     return patterns.length === 0 ? [] : [[host, { include: patterns, aliases: others }] as const]
   })
   // `exec` bypasses the mirror for a registry that is not listed. The names of the public ones are no secret.
   const origins = (Object.keys(config.origins) as Hostname[]).filter(
-    (origin) => view.allowsOrigin(origin) || (config.strictAccess && clientOfRegistry(origin) !== undefined),
+    (origin) => view.allowsOrigin(origin) || (config.strictAccess && findClientByDefaultRegistry(origin) !== undefined),
   )
-  const programs = (view.servesPrograms?.() ? Object.values(PROGRAMS) : [])
+  const programs = (view.servesPrograms?.() ? Object.values(MIRRORED_PROGRAMS) : [])
     .filter(({ address }) => view.filter?.allowsAddress({ kind: 'provider', address }) !== false)
     .map(({ name }) => name)
   const { identities = [], login } = config.auth ?? {}
@@ -52,11 +55,11 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
  * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
  */
 export async function allowsDirectDownload(
-  view: View,
+  view: CallerView,
   item: ItemVersion,
-  { config, moduleStore, fleet }: { config: Config; moduleStore: CachedModules; fleet: FleetModules | undefined },
+  { config, moduleStore, fleet }: { config: Config; moduleStore: ModuleStore; fleet: FleetModuleSync | undefined },
 ): Promise<boolean> {
-  const key = findOriginKey(Object.keys(config.origins), item.address.hostname)
+  const key = matchConfiguredOrigin(Object.keys(config.origins), item.address.hostname)
   const { filesystem, networkMirror, allowedHosts } = config.origins[key ?? ''] ?? {}
   if (config.mode === 'sealed' || (config.parent ?? filesystem ?? networkMirror ?? allowedHosts) !== undefined)
     return false
@@ -67,5 +70,5 @@ export async function allowsDirectDownload(
       (await moduleStore.findCaseVariant(item)) ??
       (await fleet?.find(item))
     )
-  return (await findVisible(view, item, isUnknown)) === true
+  return (await findIfVisible(view, item, isUnknown)) === true
 }

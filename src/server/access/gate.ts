@@ -3,9 +3,9 @@ import type { JsonObject } from '../../base/json.ts'
 import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import type { LoginSettings } from '../../terraform/protocol/login.ts'
-import type { View } from '../mirror/view.ts'
+import type { CallerView } from '../mirror/view.ts'
 
-export interface Credentials {
+export interface RequestCredentials {
   /** From `Authorization`: a static token or a JWT. */
   readonly token?: string | undefined
   /** From `/t/TOKEN/`. */
@@ -19,7 +19,7 @@ export interface Credentials {
 }
 
 /** The token or identity that a link or a session is issued to. */
-export interface SignedOwner {
+export interface LinkOrSessionOwner {
   readonly name: string
   /**
    * Signed, but not sent. It changes when the name is given to another token or identity, which invalidates the old
@@ -36,11 +36,11 @@ export interface SignedLink {
 }
 
 /** Who sent a request. */
-export interface Caller {
+export interface RequestCaller {
   /** Log fields that describe the caller. Empty for anonymous callers. */
   readonly fields: Readonly<Record<string, string>>
   /** No other caller has a view with the same id, not even the same caller after a reload. */
-  readonly view: View
+  readonly view: CallerView
   /** The zero-based position of the caller's identity in the configuration. */
   readonly identityRank?: number
   /** True for a browser that signed in at the OIDC provider. */
@@ -55,19 +55,19 @@ export interface Caller {
 }
 
 /** Identifies callers, using one version of the configuration. A reload creates a new gate. */
-export interface Gate {
+export interface AccessGate {
   /** The caller for requests without credentials. Undefined if such requests are denied. */
-  readonly anonymous: Caller | undefined
+  readonly anonymous: RequestCaller | undefined
   /**
    * Undefined without `auth`, where every caller is anonymous. Synchronous, except for a JWT that is seen for the first
    * time.
    * @throws MirrorError with one of the `ACCESS_DENIED_CODES`
    */
-  readonly identify?: (credentials: Credentials) => Caller | Promise<Caller>
+  readonly identify?: (credentials: RequestCredentials) => RequestCaller | Promise<RequestCaller>
 }
 
 /** What the mirror advertises to clients about how people sign in. */
-export interface LoginOffer {
+export interface LoginDiscovery {
   readonly settings: LoginSettings
   /** The `login.v1` service. Undefined until the issuer has responded once. Never rejects. */
   findService(): Promise<JsonObject | undefined>
@@ -82,7 +82,7 @@ export interface IdentityMatch {
 }
 
 /** An identity as the owner of sessions. */
-export interface LoginAccount extends SignedOwner {
+export interface LoginAccount extends LinkOrSessionOwner {
   readonly identity: IdentityConfig
 }
 
@@ -96,7 +96,7 @@ export interface PendingSignIn {
 }
 
 /** A person whom the OIDC provider has signed in. */
-export interface SignedIn {
+export interface SignedInUser {
   readonly account: LoginAccount
   readonly holder: TokenHolder
 }
@@ -110,14 +110,14 @@ export interface BrowserLogin {
    * Redeems the code in the `query` that the browser returned with.
    * @throws MirrorError `SIGN_IN_FAILED`, `UPSTREAM_*`, `OVERLOADED`, or the error of a `JwtDecision`
    */
-  finish(pending: PendingSignIn, query: string): Promise<SignedIn>
+  finish(pending: PendingSignIn, query: string): Promise<SignedInUser>
 }
 
 /**
  * The result of verifying a JWT. A request may continue as anonymous only after a `no`. `identity` is where the search
  * ended. An error's message never reveals what the configuration expects. Its cause does, for operators.
  */
-export type Decision =
+export type JwtDecision =
   | (IdentityMatch & { readonly result: 'yes'; readonly validUntil: number })
   | { readonly result: 'no'; readonly identity?: undefined; readonly error: MirrorError<'TOKEN_REFUSED'> }
   | { readonly result: 'undecided'; readonly identity?: IdentityConfig | undefined; readonly error: MirrorError }

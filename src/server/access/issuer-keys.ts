@@ -2,7 +2,7 @@ import { createLocalJWKSet, errors, type JSONWebKeySet, type JWTVerifyGetKey, jw
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { isYoung } from '../../base/runtime/age.ts'
+import { isFresh } from '../../base/runtime/age.ts'
 
 /** Keys are loaded again after this time, so that a withdrawn one stops working. */
 const FRESH_MS = 10 * 60_000
@@ -22,9 +22,9 @@ const VERIFY_OPTIONS = { algorithms: ALGORITHMS, requiredClaims: ['exp'], clockT
  * Why a key source did not verify a token. `isCertain` is set if its current keys do not match the signature, and
  * `outage` if it has no keys.
  */
-export type Failure = Readonly<{ reason: string; isCertain?: boolean; outage?: MirrorError }>
+export type JwtSignatureFailure = Readonly<{ reason: string; isCertain?: boolean; outage?: MirrorError }>
 
-export interface IssuerKeysParts {
+export interface IssuerKeyCacheParts {
   readonly issuer: string
   readonly isFile?: boolean
   /** Keys from a file or from an earlier run. */
@@ -38,8 +38,8 @@ export interface IssuerKeysParts {
 }
 
 /** The public keys of one source. The last known keys stay in use while the source is unreachable. */
-export class IssuerKeys {
-  readonly #parts: IssuerKeysParts
+export class IssuerKeyCache {
+  readonly #parts: IssuerKeyCacheParts
   readonly #seen = new Set<string | undefined>()
   #keys: JWTVerifyGetKey | undefined
   #shared: Promise<JSONWebKeySet | undefined> | undefined
@@ -51,16 +51,16 @@ export class IssuerKeys {
   #loadBeganAt = 0
   #sawNewKeyAt = 0
 
-  constructor(parts: IssuerKeysParts) {
+  constructor(parts: IssuerKeyCacheParts) {
     this.#parts = parts
     if (parts.known) this.#use(parts.known)
   }
 
   /** Undefined if this source has signed the token. `signer` is another source that has verified it. */
-  async check(token: string, signer?: IssuerKeys): Promise<Failure | undefined> {
+  async check(token: string, signer?: IssuerKeyCache): Promise<JwtSignatureFailure | undefined> {
     const { issuer, isFile, now, findShared } = this.#parts
     const hasKeys = this.#keys !== undefined
-    const isDue = !isYoung(now() - this.#requestedAt, hasKeys ? FRESH_MS : RETRY_MS)
+    const isDue = !isFresh(now() - this.#requestedAt, hasKeys ? FRESH_MS : RETRY_MS)
     if (isDue) this.#load()
     if (isDue && !hasKeys) this.#shared = findShared?.()
     if (isDue || !hasKeys) await this.#waitForKeys(hasKeys ? GRACE_MS : WAIT_MS)
@@ -73,7 +73,7 @@ export class IssuerKeys {
     }
     const first = await checkSignature(token, this.#keys, isFile)
     if (!first?.isCertain) return first
-    if (!isYoung(now() - this.#unknownKeyRequestedAt, UNKNOWN_KEY_MS)) {
+    if (!isFresh(now() - this.#unknownKeyRequestedAt, UNKNOWN_KEY_MS)) {
       this.#unknownKeyRequestedAt = now()
       if (!isDue) this.#load()
     }
@@ -117,7 +117,11 @@ export class IssuerKeys {
   }
 }
 
-async function checkSignature(token: string, keys: JWTVerifyGetKey, isFile = false): Promise<Failure | undefined> {
+async function checkSignature(
+  token: string,
+  keys: JWTVerifyGetKey,
+  isFile = false,
+): Promise<JwtSignatureFailure | undefined> {
   try {
     return void (await jwtVerify(token, keys, VERIFY_OPTIONS))
   } catch (error) {

@@ -2,19 +2,19 @@ import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
-import { decodeText } from '../../base/files/text-file.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import type { Log } from '../../base/log.ts'
-import { sourceOf } from '../../config/auth-rules.ts'
+import { getIdentityKeySource } from '../../config/auth-rules.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
-import { readPem } from '../../config/ca-files.ts'
+import { readPemCertificateFile } from '../../config/ca-files.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
-import { fetchIssuerKeys, fetchLoginEndpoints, KeySet, parseJsonAs } from '../upstream/openid-issuer.ts'
-import type { BrowserLogin, LoginOffer } from './gate.ts'
-import { Identities, type Identity } from './identities.ts'
-import { IssuerKeys } from './issuer-keys.ts'
-import { createLoginOffer } from './login-offer.ts'
+import { fetchIssuerKeys, fetchLoginEndpoints, JsonWebKeySet, parseJsonWithSchema } from '../upstream/openid-issuer.ts'
+import type { BrowserLogin, LoginDiscovery } from './gate.ts'
+import { type IdentityWithKeys, JwtVerifier } from './identities.ts'
+import { IssuerKeyCache } from './issuer-keys.ts'
+import { createLoginDiscovery } from './login-offer.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
 
@@ -26,11 +26,11 @@ interface Connections {
 
 /** The keys that any replica fetched last. Neither method fails. */
 export interface FleetIssuerKeys {
-  find(key: RecordKey): Promise<KeySet | undefined>
-  share(key: RecordKey, keys: KeySet): void
+  find(key: RecordKey): Promise<JsonWebKeySet | undefined>
+  share(key: RecordKey, keys: JsonWebKeySet): void
 }
 
-export interface IssuersParts {
+export interface OidcIssuerConnectorParts {
   /** Undefined if the mirror is sealed. */
   readonly upstreams: Connections | undefined
   /** Keeps fetched keys, so that a mirror can restart while an issuer is down. */
@@ -41,11 +41,11 @@ export interface IssuersParts {
 }
 
 /** Connects identities with the keys of their issuers. Fetched keys outlive a reload. */
-export class Issuers {
-  readonly #parts: IssuersParts
-  readonly #fetched = new Map<string, IssuerKeys>()
+export class OidcIssuerConnector {
+  readonly #parts: OidcIssuerConnectorParts
+  readonly #fetched = new Map<string, IssuerKeyCache>()
 
-  constructor(parts: IssuersParts) {
+  constructor(parts: OidcIssuerConnectorParts) {
     this.#parts = parts
   }
 
@@ -53,18 +53,18 @@ export class Issuers {
    * Reads the files that the identities refer to, without connecting to any issuer.
    * @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED`
    */
-  async createVerifier(all: readonly IdentityConfig[], isStrict = false): Promise<Identities> {
-    const identities: Identity[] = []
+  async createVerifier(all: readonly IdentityConfig[], isStrict = false): Promise<JwtVerifier> {
+    const identities: IdentityWithKeys[] = []
     for (const config of all) {
-      const sibling = identities.find((each) => sourceOf(each.config) === sourceOf(config))
+      const sibling = identities.find((each) => getIdentityKeySource(each.config) === getIdentityKeySource(config))
       if (config.keys === undefined) await readConnection(config, all)
       identities.push({ config, keys: sibling?.keys ?? (await this.#getKeyCache(config, all)) })
     }
-    return new Identities(identities, { ...this.#parts, isStrict })
+    return new JwtVerifier(identities, { ...this.#parts, isStrict })
   }
 
   /** The current keys of an identity's source. The connection settings of any identity of that source will do. */
-  async loadKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<KeySet> {
+  async loadKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<JsonWebKeySet> {
     const { records, fleet, log } = this.#parts
     const { issuer, keysUrl } = config
     if (config.keys !== undefined) return await readKeyFile(config.keys, `${formatSettingPath(config, all)}.keys`)
@@ -81,7 +81,7 @@ export class Issuers {
   }
 
   /** Undefined without `auth.login`. The issuer is contacted only when a client requests service discovery. */
-  createLoginDiscovery({ login, identities }: AuthConfig): LoginOffer | undefined {
+  createLoginDiscovery({ login, identities }: AuthConfig): LoginDiscovery | undefined {
     const { now, log } = this.#parts
     const identity = identities.find(({ name }) => name === login?.identity)
     if (login === undefined || identity === undefined) return undefined
@@ -89,11 +89,11 @@ export class Issuers {
       this.#withClient(identity, identities, (client) =>
         fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_TIMEOUT_MS)),
       )
-    return createLoginOffer(login, identity, { fetchEndpoints, now, log })
+    return createLoginDiscovery(login, identity, { fetchEndpoints, now, log })
   }
 
   /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. */
-  async openBrowserLogin({ login, identities }: AuthConfig, verifier: Identities): Promise<BrowserLogin | undefined> {
+  async openBrowserLogin({ login, identities }: AuthConfig, verifier: JwtVerifier): Promise<BrowserLogin | undefined> {
     const identity = identities.find(({ name }) => name === login?.identity)
     if (login?.browser === undefined || identity === undefined) return undefined
     if (this.#parts.upstreams === undefined) {
@@ -116,14 +116,14 @@ export class Issuers {
   }
 
   /** The keys that were last fetched for an identity, which is one of `all`. */
-  async findStoredKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<KeySet | undefined> {
+  async findStoredKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<JsonWebKeySet | undefined> {
     const { records } = this.#parts
     const { issuer, address } = config
     // Older records are named after the issuer alone, so they are used only if that name is unambiguous.
     const isUnambiguous = all.every((each) => each.issuer !== issuer || (each.address === address && !each.keysUrl))
     const stored =
       (await records.get(recordKey(config))) ?? (isUnambiguous && (await records.get(recordKey({ issuer }))))
-    return KeySet.safeParse(stored).data
+    return JsonWebKeySet.safeParse(stored).data
   }
 
   async #withClient<T>(
@@ -137,18 +137,18 @@ export class Issuers {
     return await upstreams.withClient(new URL(url).host as Hostname, await readConnection(identity, all), work)
   }
 
-  async #getKeyCache(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
+  async #getKeyCache(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<IssuerKeyCache> {
     const { upstreams, fleet, now, log } = this.#parts
     const parts = { issuer: config.issuer, load: () => this.loadKeys(config, all), now, log }
-    if (config.keys !== undefined) return new IssuerKeys({ ...parts, isFile: true, known: await parts.load() })
+    if (config.keys !== undefined) return new IssuerKeyCache({ ...parts, isFile: true, known: await parts.load() })
     if (upstreams === undefined) log.warn(sealedMirrorError(formatSettingPath(config, all)).message)
-    const id = [sourceOf(config), ...getDistinctConnections(config, all).keys()].join()
+    const id = [getIdentityKeySource(config), ...getDistinctConnections(config, all).keys()].join()
     const known = await this.findStoredKeys(config, all)
     // A sealed mirror never gets newer keys, so the stored ones count as current, like those of a file.
-    if (known && !upstreams) return new IssuerKeys({ ...parts, known, load: async () => known })
+    if (known && !upstreams) return new IssuerKeyCache({ ...parts, known, load: async () => known })
     // A sealed replica would never learn that a key was withdrawn.
     const findShared = async () => upstreams && (await fleet?.find(recordKey(config)))
-    const keys = this.#fetched.get(id) ?? new IssuerKeys({ ...parts, known, findShared })
+    const keys = this.#fetched.get(id) ?? new IssuerKeyCache({ ...parts, known, findShared })
     this.#fetched.set(id, keys)
     return keys
   }
@@ -156,7 +156,7 @@ export class Issuers {
 
 /** One identity for each way to connect to the source of `config`. */
 function getDistinctConnections(config: IdentityConfig, all: readonly IdentityConfig[]): Map<string, IdentityConfig> {
-  const siblings = all.filter((each) => sourceOf(each) === sourceOf(config))
+  const siblings = all.filter((each) => getIdentityKeySource(each) === getIdentityKeySource(config))
   return new Map(siblings.map((each) => [`${each.caFile} ${each.tokenFile} ${each.allowPrivateAddresses}`, each]))
 }
 
@@ -171,21 +171,21 @@ async function readConnection(config: IdentityConfig, all: readonly IdentityConf
   return {
     allowHttp: false,
     allowPrivateAddresses,
-    ca: caFile === undefined ? [] : [await readPem(caFile, `${key}.caFile`)],
+    ca: caFile === undefined ? [] : [await readPemCertificateFile(caFile, `${key}.caFile`)],
     ...(address === undefined ? {} : { address }),
     ...(tokenFile === undefined ? {} : { token: (await readText(tokenFile, `${key}.tokenFile`)).trim() }),
   }
 }
 
-async function readKeyFile(file: string, key: string): Promise<KeySet> {
-  const keys = parseJsonAs(KeySet, await readText(file, key))
+async function readKeyFile(file: string, key: string): Promise<JsonWebKeySet> {
+  const keys = parseJsonWithSchema(JsonWebKeySet, await readText(file, key))
   if (keys !== undefined) return keys
   const message = `${key}: ${file} is not a JSON Web Key Set; save the key set from the issuer's jwks_uri`
   throw new MirrorError('CONFIGURATION', message, { key })
 }
 
 async function readText(file: string, key: string): Promise<string> {
-  const decoded = await readFile(file).then(decodeText, (error) => ({
+  const decoded = await readFile(file).then(tryDecodeTextFile, (error) => ({
     problem: `cannot be read (${describeErrno(error)})`,
   }))
   if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })

@@ -1,9 +1,9 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import type { Log } from '../../base/log.ts'
-import { isYoung } from '../../base/runtime/age.ts'
+import { isFresh } from '../../base/runtime/age.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { type LoginEndpoints, type LoginSettings, loginService } from '../../terraform/protocol/login.ts'
-import type { LoginOffer } from './gate.ts'
+import { buildLoginDiscoveryEntry, type LoginEndpoints, type LoginSettings } from '../../terraform/protocol/login.ts'
+import type { LoginDiscovery } from './gate.ts'
 
 const FRESH_MS = 3_600_000
 /** Anyone can request service discovery, so a failing issuer gets at most one request in this time. */
@@ -11,18 +11,18 @@ const RETRY_MS = 60_000
 /** Service discovery also serves `init`, which must not fail because the issuer is slow. */
 const WAIT_MS = 3_000
 
-export interface LoginOfferParts {
+export interface LoginDiscoveryParts {
   readonly fetchEndpoints: () => Promise<LoginEndpoints>
   readonly now: () => number
   readonly log: Log
 }
 
 /** Advertises how to sign in as an identity. The last known endpoints stay in use while its issuer is unreachable. */
-export function createLoginOffer(
+export function createLoginDiscovery(
   login: Omit<LoginSettings, 'issuer' | 'audience'>,
   { issuer, audience }: IdentityConfig,
-  { fetchEndpoints, now, log }: LoginOfferParts,
-): LoginOffer {
+  { fetchEndpoints, now, log }: LoginDiscoveryParts,
+): LoginDiscovery {
   // Anyone can read these settings, so they are picked explicitly.
   const { clientId, publicClientSecret, scopes, parameters, ports } = login
   const settings = { issuer, audience, clientId, publicClientSecret, scopes, parameters, ports }
@@ -40,9 +40,9 @@ export function createLoginOffer(
   return {
     settings,
     async findService() {
-      if (!isYoung(now() - fetchedAt, endpoints ? FRESH_MS : RETRY_MS)) fetching = settledWithin(refresh(), WAIT_MS)
+      if (!isFresh(now() - fetchedAt, endpoints ? FRESH_MS : RETRY_MS)) fetching = settledWithin(refresh(), WAIT_MS)
       if (endpoints === undefined) await fetching
-      return endpoints && loginService(settings, endpoints)
+      return endpoints && buildLoginDiscoveryEntry(settings, endpoints)
     },
   }
 }

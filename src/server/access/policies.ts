@@ -8,7 +8,7 @@ const EVERYTHING = { providers: ALL, modules: ALL, git: ALL, programs: ALL }
  * The policies that apply to callers with the named policy, or to callers without one. The global policy allows the
  * kinds that it does not mention. A named policy denies them.
  */
-export function policiesOf(config: Pick<Config, 'policy' | 'policies'>, name: string | undefined): Policy[] {
+export function getApplicablePolicies(config: Pick<Config, 'policy' | 'policies'>, name: string | undefined): Policy[] {
   const { policy: globalPolicy } = config
   const own = name === undefined ? undefined : config.policies[name]
   return [

@@ -1,8 +1,8 @@
 import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
-import { AtomicFolder } from '../../base/files/atomic-folder.ts'
-import { whileYoung } from '../mirror/freshness.ts'
-import type { SignedLink, SignedOwner } from './gate.ts'
+import { AtomicWriteDirectory } from '../../base/files/atomic-folder.ts'
+import { createFreshnessCheck } from '../mirror/freshness.ts'
+import type { LinkOrSessionOwner, SignedLink } from './gate.ts'
 
 /**
  * A caller gets the same link for this fraction of the validity period (5 minutes of an hour), so that its metadata
@@ -15,7 +15,7 @@ const REMEDY = 'run the command again to get a new one'
 const KEY_FILE = 'link-key'
 const MIN_KEY_LENGTH = 32
 
-export interface SignedLinksOptions {
+export interface LinkSignerOptions {
   /** The first key signs; all are accepted. */
   readonly keys: readonly [string, ...string[]]
   /** The longest that a link works. */
@@ -27,22 +27,22 @@ export interface SignedLinksOptions {
  * Signs and verifies download links, which encode their owner, expiry and scope. They are needed because clients send
  * no credentials when they fetch archives.
  */
-export class SignedLinks {
-  readonly #options: SignedLinksOptions
+export class LinkSigner {
+  readonly #options: LinkSignerOptions
 
-  constructor(options: SignedLinksOptions) {
+  constructor(options: LinkSignerOptions) {
     this.#options = options
   }
 
   /** A link for `owner` to the files of `scope`. */
-  sign(owner: SignedOwner, scope: string): SignedLink {
+  sign(owner: LinkOrSessionOwner, scope: string): SignedLink {
     const { keys, validForMs, now } = this.#options
     const stepMs = Math.ceil(validForMs * ROUNDING)
     const from = Math.floor(now() / stepMs) * stepMs
     const payload = `~${owner.name}.${Math.ceil((from + validForMs) / 1_000)}.${hashScope(scope)}`
     return {
       segment: `${payload}.${computeSignature(keys[0], payload, owner)}`,
-      isCurrent: whileYoung(from, stepMs, now),
+      isCurrent: createFreshnessCheck(from, stepMs, now),
     }
   }
 
@@ -50,7 +50,7 @@ export class SignedLinks {
    * Returns the owner of a link, and a function that checks its scope. No error reveals which owners exist.
    * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
    */
-  verify<Owner extends SignedOwner>(
+  verify<Owner extends LinkOrSessionOwner>(
     segment: string,
     owners: ReadonlyMap<string, Owner>,
   ): { owner: Owner; assertScope: (scope: string | undefined) => void } {
@@ -79,8 +79,8 @@ export class SignedLinks {
  * The key in `stateDir/link-key`, so that links survive a restart. If the file is missing, a new key is written.
  * @throws MirrorError `CONFIGURATION` if the file contains no key; `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openLinkKey(stateDir: string): Promise<string> {
-  const directory = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key of signed links is' })
+export async function loadOrCreateLinkKey(stateDir: string): Promise<string> {
+  const directory = new AtomicWriteDirectory(stateDir, { mode: 0o700, content: 'the key of signed links is' })
   const key = (await directory.read(KEY_FILE))?.trim() ?? randomBytes(32).toString('base64url')
   if (key.length < MIN_KEY_LENGTH) {
     const message = `${directory.file(KEY_FILE)} contains no key; delete the file, and the mirror creates a new one`
@@ -94,6 +94,6 @@ function hashScope(scope: string): string {
   return hash('sha256', scope, 'base64url').slice(0, 22)
 }
 
-function computeSignature(key: string, payload: string, owner: SignedOwner | undefined): string {
+function computeSignature(key: string, payload: string, owner: LinkOrSessionOwner | undefined): string {
   return createHmac('sha256', key).update(`link\n${payload}\n${owner?.fingerprint}`).digest('base64url')
 }

@@ -1,7 +1,7 @@
-import type { HttpEnv } from '../http/requests/exchange.ts'
+import type { HonoNodeEnv } from '../http/requests/exchange.ts'
 
 /** What a request changes, for the audit log. The handler fills it in as soon as it is known. */
-export interface Change {
+export interface AuditedChange {
   /** A human-readable name of the affected item, job or pin set. */
   target: string
   /** False if nothing changes, as in a dry run. No audit line is written then. */
@@ -13,9 +13,9 @@ export interface Change {
 }
 
 /** The environment of the admin app and its routes. */
-export interface AdminEnv extends HttpEnv {
+export interface AdminHonoEnv extends HonoNodeEnv {
   Variables: {
-    change: Change
+    change: AuditedChange
     /** The path template, or `*` if no route matches. */
     route: string
     /** Set by a handler that waits for its work. The result replaces the handler's response. */

@@ -2,21 +2,21 @@ import type { RequestListener } from 'node:http'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { createRequestListener, findHostileTarget, type RequestListenerParts } from '../http/request-listener.ts'
-import { exchangeOf } from '../http/requests/exchange.ts'
-import { logRequest, secondsOf } from '../http/requests/request-account.ts'
-import type { AdminObserver } from '../metrics/admin-metrics.ts'
-import type { AdminEnv } from './admin-env.ts'
+import { createRequestListener, findMaliciousUrlError, type RequestListenerParts } from '../http/request-listener.ts'
+import { getHttpExchange } from '../http/requests/exchange.ts'
+import { getRequestSeconds, logRequest } from '../http/requests/request-account.ts'
+import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
 import type { AuditLog } from './audit-log.ts'
-import { clientOf } from './audited.ts'
-import type { Operators, TokenRefusal } from './operators.ts'
+import { getAuditClientAddress } from './audited.ts'
+import type { AdminTokenDenial, OperatorAuthenticator } from './operators.ts'
 
-export const ADMIN_BASE = '/admin/api/v1'
+export const ADMIN_API_BASE_PATH = '/admin/api/v1'
 
 export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {
-  readonly operators: Operators
+  readonly operators: OperatorAuthenticator
   readonly audit: AuditLog
-  readonly observer: AdminObserver
+  readonly observer: AdminApiObserver
   readonly log: Log
 }
 
@@ -25,20 +25,20 @@ export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'p
  * before anything else, so that no route can skip it.
  */
 export function createAdminRequestListener(
-  app: Pick<Hono<AdminEnv>, 'fetch'>,
+  app: Pick<Hono<AdminHonoEnv>, 'fetch'>,
   { operators, audit, observer, proxies, log }: AdminRequestListenerParts,
 ): RequestListener {
   return createRequestListener(app, {
-    recorder: accountForAdmin({ observer, log }),
+    recorder: createAdminRequestAccounting({ observer, log }),
     proxies,
     async findRejection(incoming) {
-      const { id: requestId, fields } = exchangeOf(incoming)
+      const { id: requestId, fields } = getHttpExchange(incoming)
       const caller = await operators.authenticate(incoming)
       if ('name' in caller && caller.name) fields.operator = caller.name
-      if (!('refusal' in caller)) return findHostileTarget(withoutImportQuery(incoming.url ?? ''))
+      if (!('refusal' in caller)) return findMaliciousUrlError(withoutImportQuery(incoming.url ?? ''))
       observer.tokenRejected(caller.refusal)
       void audit.recordUnauthorized({
-        client: clientOf(incoming),
+        client: getAuditClientAddress(incoming),
         requestId,
         ...('error' in caller && caller.name && { who: caller.name }),
       })
@@ -49,23 +49,23 @@ export function createAdminRequestListener(
 
 /** A few RSA signatures exceed the length limit of URLs. The limit of headers still applies. */
 function withoutImportQuery(url: string): string {
-  return url.startsWith(`${ADMIN_BASE}/import?`) ? `${ADMIN_BASE}/import` : url
+  return url.startsWith(`${ADMIN_API_BASE_PATH}/import?`) ? `${ADMIN_API_BASE_PATH}/import` : url
 }
 
 /** Logs and counts the requests of the admin listener. */
-export function accountForAdmin({
+export function createAdminRequestAccounting({
   observer,
   log,
 }: Pick<AdminRequestListenerParts, 'observer' | 'log'>): RequestListenerParts['recorder'] {
   return {
     end(exchange, ending) {
-      observer.adminRequestEnded({ route: exchange.route, status: ending.status, seconds: secondsOf(exchange) })
+      observer.adminRequestEnded({ route: exchange.route, status: ending.status, seconds: getRequestSeconds(exchange) })
       logRequest(log, exchange, ending)
     },
   }
 }
 
-function createUnauthorizedError(url: string, caller: TokenRefusal): Error {
+function createUnauthorizedError(url: string, caller: AdminTokenDenial): Error {
   if ('error' in caller) return caller.error
   if (caller.refusal === 'expired') {
     const expiredAt = new Date(caller.expires).toISOString()

@@ -1,4 +1,4 @@
-import { redactLinks } from '../../base/redaction.ts'
+import { redactUrlsInText } from '../../base/redaction.ts'
 import type { Journal } from '../store/journal.ts'
 
 /** One line: what someone did or tried to do. */
@@ -35,7 +35,7 @@ export interface AuditLogParts {
 
 /** The log is trimmed when it reaches this many lines. */
 const MAX_LINES = 25_000
-export const KEPT_LINES = 20_000
+export const AUDIT_LINES_KEPT_AFTER_TRIM = 20_000
 /** Unauthenticated requests must not be able to push other lines out of the log. */
 const UNAUTHORIZED_INTERVAL_MS = 60_000
 
@@ -69,7 +69,7 @@ export class AuditLog {
   record(entry: AuditEntry): Promise<void> {
     return this.#enqueue(async () => {
       if (this.#lines >= MAX_LINES) await this.#trim()
-      const line = { at: new Date(this.#now()).toISOString(), ...entry, target: redactLinks(entry.target) }
+      const line = { at: new Date(this.#now()).toISOString(), ...entry, target: redactUrlsInText(entry.target) }
       this.#onLine?.(line)
       await this.#journal.append(line)
       this.#lines += 1
@@ -114,7 +114,7 @@ export class AuditLog {
   async #trim(): Promise<void> {
     const entries: unknown[] = []
     for await (const entry of this.#journal.read()) entries.push(entry)
-    const kept = entries.slice(-KEPT_LINES)
+    const kept = entries.slice(-AUDIT_LINES_KEPT_AFTER_TRIM)
     await this.#journal.replace(kept)
     this.#lines = kept.length
   }

@@ -1,10 +1,10 @@
-import { type AuditCoverage, AuditLine, type AuditQuery } from '../../admin-api/audit.ts'
-import { redactLinks } from '../../base/redaction.ts'
-import { separateVersion } from '../../terraform/protocol/item-address.ts'
+import { type AuditCoverage, AuditLogLine, type AuditQuery } from '../../admin-api/audit.ts'
+import { redactUrlsInText } from '../../base/redaction.ts'
+import { normalizeVersionSeparator } from '../../terraform/protocol/item-address.ts'
 import type { ListPage } from '../cache/list-page.ts'
-import { type AuditLog, KEPT_LINES } from './audit-log.ts'
+import { AUDIT_LINES_KEPT_AFTER_TRIM, type AuditLog } from './audit-log.ts'
 import type { PageRequest } from './operations.ts'
-import { requestInvalid } from './request-problems.ts'
+import { createInvalidRequestError } from './request-problems.ts'
 
 const DAY_MS = 86_400_000
 
@@ -15,12 +15,12 @@ type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
  * new entries, trimming and changes of the clock neither repeat nor skip any.
  * @throws MirrorError `REQUEST_INVALID` if the log lacks the entry `after`; `STORAGE_FAILED`
  */
-export async function searchAudit(
+export async function searchAuditLog(
   { audit, replica }: { readonly audit: AuditLog; readonly replica?: string | undefined },
   { after, limit, ...filters }: AuditFilters & PageRequest,
-): Promise<ListPage<AuditLine> & { readonly coverage: AuditCoverage }> {
+): Promise<ListPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
   const matches = createFilter(filters)
-  const found: AuditLine[] = []
+  const found: AuditLogLine[] = []
   let since: string | null = null
   let count = 0
   let hasDamagedLines = false
@@ -30,37 +30,44 @@ export async function searchAudit(
   }
   for await (const stored of audit.read(onDamage)) {
     count += 1
-    const line = AuditLine.safeParse(stored).data
+    const line = AuditLogLine.safeParse(stored).data
     if (line === undefined) {
       onDamage()
       continue
     }
     // Older releases wrote some targets without redaction.
-    line.target = redactLinks(line.target)
+    line.target = redactUrlsInText(line.target)
     since ??= line.at
     hasReachedCursor ||= toCursorKey(line) === after
     if (!hasReachedCursor && matches(line)) found.push(line)
   }
   if (after !== undefined && !hasReachedCursor) {
     const cause = replica === undefined ? '' : `, or belongs to another replica than ${replica}`
-    throw requestInvalid([`cursor: its entry was dropped from the audit log${cause}; start again at the first page`])
+    throw createInvalidRequestError([
+      `cursor: its entry was dropped from the audit log${cause}; start again at the first page`,
+    ])
   }
   const items = found.slice(-limit).reverse()
   const last = items.at(-1)
   return {
     items,
     next: last && found.length > limit ? toCursorKey(last) : undefined,
-    coverage: { since, mayHaveDropped: count >= KEPT_LINES, hasDamagedLines, ...(replica && { replica }) },
+    coverage: {
+      since,
+      mayHaveDropped: count >= AUDIT_LINES_KEPT_AFTER_TRIM,
+      hasDamagedLines,
+      ...(replica && { replica }),
+    },
   }
 }
 
-function toCursorKey({ at, requestId, action }: AuditLine): string {
+function toCursorKey({ at, requestId, action }: AuditLogLine): string {
   return `${at} ${requestId} ${action}`
 }
 
-function createFilter({ who, action, target, result, since, until }: AuditFilters): (line: AuditLine) => boolean {
+function createFilter({ who, action, target, result, since, until }: AuditFilters): (line: AuditLogLine) => boolean {
   const fold = (text?: string | null) => text?.toLowerCase() ?? ''
-  const targetPart = separateVersion(fold(target))
+  const targetPart = normalizeVersionSeparator(fold(target))
   const first = since === undefined ? Number.NEGATIVE_INFINITY : Date.parse(since)
   const last =
     until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until) + (until.includes('T') ? 0 : DAY_MS - 1)

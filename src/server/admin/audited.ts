@@ -2,14 +2,14 @@ import type { IncomingMessage } from 'node:http'
 import type { MiddlewareHandler } from 'hono'
 import { isMirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { separateVersion } from '../../terraform/protocol/item-address.ts'
-import { versionOf } from '../cache/inventory/import-times.ts'
-import { exchangeOf } from '../http/requests/exchange.ts'
+import { normalizeVersionSeparator } from '../../terraform/protocol/item-address.ts'
+import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
+import { getHttpExchange } from '../http/requests/exchange.ts'
 import { unmapIpv4 } from '../http/requests/trusted-proxies.ts'
-import type { AdminObserver } from '../metrics/admin-metrics.ts'
-import type { AdminEnv } from './admin-env.ts'
+import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
 import type { AuditEntry, AuditLog } from './audit-log.ts'
-import { operatorOf } from './operators.ts'
+import { getRequestOperator } from './operators.ts'
 
 /** The client of a Unix socket has no address. */
 const SOCKET = 'socket'
@@ -17,9 +17,9 @@ const SOCKET = 'socket'
 const MAX_VERSIONS = 200
 const MAX_PREFIX_LENGTH = 600
 
-export interface AuditParts {
+export interface AuditMiddlewareParts {
   readonly audit: AuditLog
-  readonly observer: AdminObserver
+  readonly observer: AdminApiObserver
   /** Returns the operation ID for a method and path, or undefined if there is no such operation. */
   readonly findAction: (method: string, path: string) => string | undefined
 }
@@ -29,22 +29,26 @@ export interface AuditParts {
  * change that cannot be recorded is reported as a failure, although it was made. An export continues, so that data can
  * be rescued from a full disk.
  */
-export function auditChanges({ audit, observer, findAction }: AuditParts): MiddlewareHandler<AdminEnv> {
+export function createAuditMiddleware({
+  audit,
+  observer,
+  findAction,
+}: AuditMiddlewareParts): MiddlewareHandler<AdminHonoEnv> {
   return async (context, next) => {
     await next()
     const { incoming } = context.env
     const { change, route } = context.var
     const action = findAction(context.req.method, route)
     if (action === undefined || !(change.isChange || action === 'export')) return
-    const { id, error } = exchangeOf(incoming)
+    const { id, error } = getHttpExchange(incoming)
     const code = error === undefined ? undefined : isMirrorError(error) ? error.code : 'UNEXPECTED'
     const { status } = context.res
-    const { name, oidc } = operatorOf(incoming)
+    const { name, oidc } = getRequestOperator(incoming)
     try {
       await audit.record({
         who: name,
         ...oidc,
-        client: clientOf(incoming),
+        client: getAuditClientAddress(incoming),
         action,
         target: change.target,
         ...listVersions(change.items),
@@ -64,16 +68,16 @@ export function auditChanges({ audit, observer, findAction }: AuditParts): Middl
 }
 
 function listVersions(items: readonly string[] = []): Pick<AuditEntry, 'versions' | 'versionCount'> {
-  const versions = [...new Set(items.map(versionOf))]
+  const versions = [...new Set(items.map(stripPlatformFromName))]
   return versions.length === 0 ? {} : { versions: versions.slice(0, MAX_VERSIONS), versionCount: versions.length }
 }
 
 /** A name prefix for an entry's target: as the operator typed it, but without a password. */
-export function redactPrefix(prefix: string): string {
-  return redactInput(separateVersion(prefix), MAX_PREFIX_LENGTH)
+export function redactNamePrefix(prefix: string): string {
+  return redactInput(normalizeVersionSeparator(prefix), MAX_PREFIX_LENGTH)
 }
 
 /** The caller's address in the audit log. */
-export function clientOf(incoming: IncomingMessage): string {
-  return unmapIpv4(exchangeOf(incoming).client ?? SOCKET)
+export function getAuditClientAddress(incoming: IncomingMessage): string {
+  return unmapIpv4(getHttpExchange(incoming).client ?? SOCKET)
 }

@@ -1,7 +1,7 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
-import { PurgeQuery, PurgeResult, RefreshRefusal, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
-import type { Fixed } from '../../admin-api/common.ts'
+import { PurgeQuery, PurgeResult, RefreshConflict, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
+import type { DeepReadonly } from '../../admin-api/common.ts'
 import { type ErrorFields, isMirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import {
@@ -14,12 +14,20 @@ import { parseModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../terraform/protocol/versions/version.ts'
-import { exchangeOf } from '../http/requests/exchange.ts'
-import { errorDocument } from '../http/responses/error-response.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { splitVersion } from './named-item.ts'
-import type { Operations } from './operations.ts'
-import { body, createRoute, createRoutes, failure, jsonResponse, noQuery, plain } from './route.ts'
+import { getHttpExchange } from '../http/requests/exchange.ts'
+import { toErrorResponseBody } from '../http/responses/error-response.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { splitVersionFromAddress } from './named-item.ts'
+import type { AdminOperations } from './operations.ts'
+import {
+  asMutable,
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonBody,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
 
 const MAX_TARGET_LENGTH = 700
 const segment = z.string().min(1).max(300)
@@ -34,14 +42,14 @@ function purgeRoute<Path extends string, Params extends z.ZodObject>(
   params: Params,
   { operationId, what }: { operationId: string; what: string },
 ) {
-  return createRoute({
+  return defineAdminRoute({
     method: 'delete',
     path,
     operationId,
     summary: `Removes ${what} from the cache. Pinned items are kept and listed.`,
     tags: ['changes'],
     request: { params, query: PurgeQuery },
-    responses: { 200: jsonResponse(PurgeResult, 'What was removed.'), default: failure },
+    responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: ERROR_RESPONSE_SPEC },
   })
 }
 
@@ -65,36 +73,36 @@ const purgeModuleVersion = purgeRoute(`${MODULE}/{version}`, moduleVersion, {
   what: 'one version of a module',
 })
 
-const refresh = createRoute({
+const refresh = defineAdminRoute({
   method: 'post',
   path: '/refresh',
   operationId: 'refresh',
   summary:
     'Queries the origin again now. This is the only way to replace a version that was republished with different content.',
   tags: ['changes'],
-  request: { query: noQuery, body: body(RefreshRequest) },
+  request: { query: emptyQuerySchema, body: defineJsonBody(RefreshRequest) },
   responses: {
-    200: jsonResponse(RefreshResult, 'The result of the refresh.'),
-    409: jsonResponse(
-      RefreshRefusal,
+    200: defineJsonResponse(RefreshResult, 'The result of the refresh.'),
+    409: defineJsonResponse(
+      RefreshConflict,
       'The origin offers different content, and `accept` was not given: nothing is replaced.',
     ),
-    default: failure,
+    default: ERROR_RESPONSE_SPEC,
   },
 })
 
-type Parts = Pick<Operations, 'purge' | 'refresh'>
+type Parts = Pick<AdminOperations, 'purge' | 'refresh'>
 
 /** The routes that change the cache: `DELETE /packages`, `DELETE /modules`, `/refresh`. */
-export function createChangeRoutes({ purge, refresh: refresher }: Parts): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   const remove = (
-    change: AdminEnv['Variables']['change'],
+    change: AdminHonoEnv['Variables']['change'],
     scope: ItemScope,
     { forget }: z.output<typeof PurgeQuery>,
   ) => {
     change.target = formatItemName(scope)
-    return purge.purge(scope, { forget: forget === 'true' }).then(plain<PurgeResult>)
+    return purge.purge(scope, { forget: forget === 'true' }).then(asMutable<PurgeResult>)
   }
   for (const route of [purgeProvider, purgeProviderVersion, purgePackage]) {
     routes.openapi(route, async (context) => {
@@ -109,22 +117,22 @@ export function createChangeRoutes({ purge, refresh: refresher }: Parts): OpenAP
     })
   }
   routes.openapi(refresh, async (context) => {
-    const { accept, ...rest } = splitVersion(context.req.valid('json'))
+    const { accept, ...rest } = splitVersionFromAddress(context.req.valid('json'))
     context.var.change.target = redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH)
     try {
-      return context.json(plain<RefreshResult>(await refresher.refresh(rest, { accept })), 200)
+      return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept })), 200)
     } catch (error) {
       if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
-      const exchange = exchangeOf(context.env.incoming)
+      const exchange = getHttpExchange(context.env.incoming)
       exchange.error = error
-      const conflict = { ...errorDocument(error, exchange.id), ...changedResult(error.fields) }
-      return context.json(plain<RefreshRefusal>(conflict), 409)
+      const conflict = { ...toErrorResponseBody(error, exchange.id), ...changedResult(error.fields) }
+      return context.json(asMutable<RefreshConflict>(conflict), 409)
     }
   })
   return routes
 }
 
-function changedResult({ address, version, changes }: ErrorFields['ACCEPT_REQUIRED']): Fixed<RefreshResult> {
+function changedResult({ address, version, changes }: ErrorFields['ACCEPT_REQUIRED']): DeepReadonly<RefreshResult> {
   return { address, version, outcome: 'changed', added: [], changes }
 }
 

@@ -2,36 +2,46 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { CleanupRequest, CleanupResult } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { redactPrefix } from './audited.ts'
-import type { Operations } from './operations.ts'
-import { allowSilence } from './request-limits.ts'
-import { body, createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { redactNamePrefix } from './audited.ts'
+import type { AdminOperations } from './operations.ts'
+import { disableIdleTimeout } from './request-limits.ts'
+import {
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonBody,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
 
-const route = createRoute({
+const route = defineAdminRoute({
   method: 'post',
   path: '/purge',
   operationId: 'purgeUnpinned',
   summary: 'Removes what no pin set includes. Unless a cached item is pinned, it needs `prefix` or `unusedFor`.',
   tags: ['changes'],
-  request: { query: noQuery, body: body(CleanupRequest) },
-  responses: { 200: jsonResponse(CleanupResult, 'What was removed, or with `dryRun` would be.'), default: failure },
+  request: { query: emptyQuerySchema, body: defineJsonBody(CleanupRequest) },
+  responses: {
+    200: defineJsonResponse(CleanupResult, 'What was removed, or with `dryRun` would be.'),
+    default: ERROR_RESPONSE_SPEC,
+  },
 })
 
 /** `/purge`. A cleanup stops when the client disconnects, or when `stopping` fires. */
 export function createCleanupRoutes({
   cleanup,
   stopping,
-}: Pick<Operations, 'cleanup'> & { readonly stopping: AbortSignal }): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+}: Pick<AdminOperations, 'cleanup'> & { readonly stopping: AbortSignal }): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(route, async (context) => {
     const request = context.req.valid('json')
     const { prefix, unusedFor, dryRun } = request
     const { change } = context.var
-    const filters = [prefix && `of ${redactPrefix(prefix)}`, unusedFor && `unused for ${redactInput(unusedFor)}`]
+    const filters = [prefix && `of ${redactNamePrefix(prefix)}`, unusedFor && `unused for ${redactInput(unusedFor)}`]
     change.isChange = !dryRun
     change.target = ['unpinned items', ...filters.filter(Boolean)].join(' ')
-    allowSilence(context.env.incoming)
+    disableIdleTimeout(context.env.incoming)
     const removed: string[] = []
     // A cleanup that fails halfway has removed items too.
     change.items = removed

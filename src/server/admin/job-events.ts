@@ -1,9 +1,9 @@
 import { ReadableStream } from 'node:stream/web'
 import type { Context } from 'hono'
-import type { Fixed } from '../../admin-api/common.ts'
+import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { JobEvent } from '../../admin-api/jobs.ts'
-import { exchangeOf } from '../http/requests/exchange.ts'
-import type { AdminEnv } from './admin-env.ts'
+import { getHttpExchange } from '../http/requests/exchange.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
 
 /** Reverse proxies and clients close idle connections. */
 const KEEP_ALIVE_MS = 15_000
@@ -14,8 +14,8 @@ const FINAL_STATES: readonly string[] = ['done', 'failed', 'cancelled']
  * Nothing is read ahead, so a slow reader retains only one event here, plus the backlog of `events`.
  */
 export function sendJobEvents(
-  context: Context<AdminEnv>,
-  events: (signal: AbortSignal) => AsyncIterable<Fixed<JobEvent>>,
+  context: Context<AdminHonoEnv>,
+  events: (signal: AbortSignal) => AsyncIterable<DeepReadonly<JobEvent>>,
   stopping: AbortSignal,
   keepAliveMs = KEEP_ALIVE_MS,
 ): Response {
@@ -23,7 +23,7 @@ export function sendJobEvents(
   const disconnected = new AbortController()
   outgoing.once('close', () => disconnected.abort())
   if (outgoing.destroyed) disconnected.abort()
-  const exchange = exchangeOf(incoming)
+  const exchange = getHttpExchange(incoming)
   const onSent = (bytes: number): void => {
     exchange.sentBytes += bytes
   }
@@ -41,7 +41,7 @@ interface FrameOptions {
 }
 
 async function* streamFrames(
-  events: AsyncIterable<Fixed<JobEvent>>,
+  events: AsyncIterable<DeepReadonly<JobEvent>>,
   { signal, keepAliveMs, onSent }: FrameOptions,
 ): AsyncGenerator<Uint8Array> {
   const iterator = events[Symbol.asyncIterator]()
@@ -79,10 +79,10 @@ async function raceWithTimeout<T>(promise: Promise<T>, ms: number, signal: Abort
   }
 }
 
-function formatEvent({ event, data }: Fixed<JobEvent>): string {
+function formatEvent({ event, data }: DeepReadonly<JobEvent>): string {
   return `event: ${event}\ndata: ${JSON.stringify(data)}\n\n`
 }
 
-function isLast({ event, data }: Fixed<JobEvent>): boolean {
+function isLast({ event, data }: DeepReadonly<JobEvent>): boolean {
   return event === 'job' && FINAL_STATES.includes(data.state)
 }

@@ -1,39 +1,47 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { VerifyRequest } from '../../admin-api/changes.ts'
-import { pageQuery } from '../../admin-api/common.ts'
-import { Job, type JobItem, JobPage, JobQuery, JobWithItems } from '../../admin-api/jobs.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { redactPrefix } from './audited.ts'
+import { pageQuerySchema } from '../../admin-api/common.ts'
+import { Job, type JobItem, JobItemsQuery, JobPage, JobWithItems } from '../../admin-api/jobs.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { redactNamePrefix } from './audited.ts'
 import { sendJobEvents } from './job-events.ts'
-import type { Operations } from './operations.ts'
-import { pageOf, pageRequest } from './paging.ts'
-import { body, createRoute, createRoutes, failure, jsonResponse, noQuery, plain } from './route.ts'
+import type { AdminOperations } from './operations.ts'
+import { toPageRequest, toPageResponse } from './paging.ts'
+import {
+  asMutable,
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonBody,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
 
 const params = z.object({ id: z.string().min(1).max(64) })
 const tags = ['jobs']
 
-const list = createRoute({
+const list = defineAdminRoute({
   method: 'get',
   path: '/jobs',
   operationId: 'listJobs',
   summary: 'The jobs, newest first.',
   tags,
-  request: { query: pageQuery },
-  responses: { 200: jsonResponse(JobPage, 'A page of jobs.'), default: failure },
+  request: { query: pageQuerySchema },
+  responses: { 200: defineJsonResponse(JobPage, 'A page of jobs.'), default: ERROR_RESPONSE_SPEC },
 })
 
-const show = createRoute({
+const show = defineAdminRoute({
   method: 'get',
   path: '/jobs/{id}',
   operationId: 'showJob',
   summary: 'One job with a page of its items.',
   tags,
-  request: { params, query: JobQuery },
-  responses: { 200: jsonResponse(JobWithItems, 'The job.'), default: failure },
+  request: { params, query: JobItemsQuery },
+  responses: { 200: defineJsonResponse(JobWithItems, 'The job.'), default: ERROR_RESPONSE_SPEC },
 })
 
-const events = createRoute({
+const events = defineAdminRoute({
   method: 'get',
   path: '/jobs/{id}/events',
   operationId: 'followJob',
@@ -41,34 +49,37 @@ const events = createRoute({
   description:
     'Each event is a `JobEvent`: `event:` names its kind, `data:` is its JSON on one line. The last event is a `job` in a final state; then the stream ends.',
   tags,
-  request: { params, query: noQuery },
+  request: { params, query: emptyQuerySchema },
   responses: {
     200: { description: 'The events.', content: { 'text/event-stream': { schema: z.string() } } },
-    default: failure,
+    default: ERROR_RESPONSE_SPEC,
   },
 })
 
-const cancel = createRoute({
+const cancel = defineAdminRoute({
   method: 'delete',
   path: '/jobs/{id}',
   operationId: 'cancelJob',
   summary: 'Cancels a job. Items that it has fetched stay cached.',
   tags,
-  request: { params, query: noQuery },
-  responses: { 200: jsonResponse(Job, 'The job. A job that had already ended is unchanged.'), default: failure },
+  request: { params, query: emptyQuerySchema },
+  responses: {
+    200: defineJsonResponse(Job, 'The job. A job that had already ended is unchanged.'),
+    default: ERROR_RESPONSE_SPEC,
+  },
 })
 
-const verify = createRoute({
+const verify = defineAdminRoute({
   method: 'post',
   path: '/verify',
   operationId: 'verify',
   summary: 'Verifies the hashes of everything in the cache.',
   tags,
-  request: { query: noQuery, body: body(VerifyRequest) },
-  responses: { 202: jsonResponse(Job, 'The new job; `Location` is its path.'), default: failure },
+  request: { query: emptyQuerySchema, body: defineJsonBody(VerifyRequest) },
+  responses: { 202: defineJsonResponse(Job, 'The new job; `Location` is its path.'), default: ERROR_RESPONSE_SPEC },
 })
 
-export type JobRouteParts = Pick<Operations, 'jobs' | 'verify'> & {
+export type JobRouteParts = Pick<AdminOperations, 'jobs' | 'verify'> & {
   /** The base path of the routes, for `Location`. */
   readonly base: string
   /** Fires when the mirror stops, which ends event streams. */
@@ -76,17 +87,17 @@ export type JobRouteParts = Pick<Operations, 'jobs' | 'verify'> & {
 }
 
 /** `/jobs`, and `/verify`, which starts a job. */
-export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRouteParts): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRouteParts): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(list, async (context) => {
-    return context.json(pageOf<Job>(await jobs.list(pageRequest(context.req.valid('query')))), 200)
+    return context.json(toPageResponse<Job>(await jobs.list(toPageRequest(context.req.valid('query')))), 200)
   })
   routes.openapi(show, async (context) => {
     const { id } = context.req.valid('param')
     const { outcome, ...query } = context.req.valid('query')
     const job = await jobs.get(id)
-    const items = await jobs.items(id, { ...pageRequest(query), ...(outcome === undefined ? {} : { outcome }) })
-    return context.json({ ...plain<Job>(job), ...pageOf<JobItem>(items) }, 200)
+    const items = await jobs.items(id, { ...toPageRequest(query), ...(outcome === undefined ? {} : { outcome }) })
+    return context.json({ ...asMutable<Job>(job), ...toPageResponse<JobItem>(items) }, 200)
   })
   routes.openapi(events, async (context) => {
     const { id } = context.req.valid('param')
@@ -97,14 +108,14 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
   routes.openapi(cancel, async (context) => {
     const { id } = context.req.valid('param')
     context.var.change.target = id
-    return context.json(plain<Job>(await jobs.cancel(id)), 200)
+    return context.json(asMutable<Job>(await jobs.cancel(id)), 200)
   })
   routes.openapi(verify, async (context) => {
     const request = context.req.valid('json')
-    context.var.change.target = request.prefix === '' ? 'everything' : redactPrefix(request.prefix)
+    context.var.change.target = request.prefix === '' ? 'everything' : redactNamePrefix(request.prefix)
     const job = await operations.verify.start(request)
     context.var.change.target += `: job ${job.id}`
-    return context.json(plain<Job>(job), 202, { Location: `${base}/jobs/${job.id}` })
+    return context.json(asMutable<Job>(job), 202, { Location: `${base}/jobs/${job.id}` })
   })
   return routes
 }

@@ -8,18 +8,24 @@ import {
   RefreshResult,
   VerifyRequest,
 } from '../../admin-api/changes.ts'
-import { Authentication, Problem } from '../../admin-api/common.ts'
-import { Explanation, Fact } from '../../admin-api/explain.ts'
+import { ApiErrorBody, itemAuthenticationSchema } from '../../admin-api/common.ts'
+import { ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
 import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
-import { CachedModule, CachedPackage, OriginState, Statistics } from '../../admin-api/stock.ts'
+import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../admin-api/stock.ts'
 import { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import {
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
 
 /** The schemas under `components`. Generated clients use these names, so they must not change. */
 const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
-  Problem,
-  Authentication,
+  Problem: ApiErrorBody,
+  Authentication: itemAuthenticationSchema,
   Job,
   JobItem,
   JobEvent,
@@ -29,9 +35,9 @@ const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   HeldPackage: CachedPackage,
   HeldModule: CachedModule,
   OriginState,
-  Statistics,
-  Finding: Fact,
-  Explanation,
+  Statistics: MirrorStatistics,
+  Finding: ExplainFinding,
+  Explanation: ExplainResult,
   PinRequest,
   PinSet,
   PurgeResult,
@@ -41,19 +47,22 @@ const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
 
 type Json = null | boolean | number | string | Json[] | { [key: string]: Json }
 
-const route = createRoute({
+const route = defineAdminRoute({
   method: 'get',
   path: '/openapi.json',
   operationId: 'showOpenApi',
   summary: 'This document.',
   tags: ['document'],
-  request: { query: noQuery },
-  responses: { 200: jsonResponse(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.'), default: failure },
+  request: { query: emptyQuerySchema },
+  responses: {
+    200: defineJsonResponse(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.'),
+    default: ERROR_RESPONSE_SPEC,
+  },
 })
 
 /** `/openapi.json`: all routes of the app, made from the schemas that validate the requests. */
-export function createDocumentRoutes(app: OpenAPIHono<AdminEnv>, version: string): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createOpenApiRoutes(app: OpenAPIHono<AdminHonoEnv>, version: string): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   let document: ReturnType<typeof describeApp> | undefined
   routes.openapi(route, (context) => {
     document ??= describeApp(app, version)
@@ -63,7 +72,7 @@ export function createDocumentRoutes(app: OpenAPIHono<AdminEnv>, version: string
 }
 
 /** The OpenAPI 3.1 document of an app. */
-function describeApp(app: OpenAPIHono<AdminEnv>, version: string) {
+function describeApp(app: OpenAPIHono<AdminHonoEnv>, version: string) {
   const document = app.getOpenAPI31Document({
     openapi: '3.1.0',
     info: {
@@ -93,7 +102,7 @@ function generateNamedSchemas(): Readonly<Record<string, unknown>> {
     app.openAPIRegistry.registerPath({
       method: 'get',
       path: `/${name}`,
-      responses: { 200: jsonResponse(schema, name) },
+      responses: { 200: defineJsonResponse(schema, name) },
     })
   }
   const paths = app.getOpenAPI31Document({ openapi: '3.1.0', info: { title: '', version: '' } }).paths ?? {}

@@ -8,18 +8,18 @@ import type {
   RefreshResult,
   VerifyRequest,
 } from '../../admin-api/changes.ts'
-import type { Fixed } from '../../admin-api/common.ts'
-import type { Explanation } from '../../admin-api/explain.ts'
-import type { Job, JobEvent, JobItem, JobOutcome } from '../../admin-api/jobs.ts'
-import type { HiddenItem } from '../../admin-api/policy.ts'
+import type { DeepReadonly } from '../../admin-api/common.ts'
+import type { ExplainResult } from '../../admin-api/explain.ts'
+import type { Job, JobEvent, JobItem, JobItemOutcome } from '../../admin-api/jobs.ts'
+import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
 import type { PublishResult, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
 import type {
   CachedModule,
   CachedPackage,
   CachedRepository,
   FleetStatistics,
+  MirrorStatistics,
   OriginState,
-  Statistics,
 } from '../../admin-api/stock.ts'
 import type { ExportSigner, ImportedItem } from '../../admin-api/transfer.ts'
 import type { WantedItem } from '../../admin-api/wanted.ts'
@@ -29,12 +29,12 @@ import type { RepositoryAddress } from '../../terraform/protocol/repository-addr
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { ListPage } from '../cache/list-page.ts'
 import type { AccessRules } from '../operations/access-rules/access-rules.ts'
-import type { PolicyEdits } from '../operations/access-rules/policy-edits.ts'
-import type { Activity } from '../operations/activity/activity.ts'
-import type { Rows } from '../operations/kinds/kind.ts'
-import type { PublishedPage } from '../operations/published.ts'
-import type { RepositoryQuery } from '../operations/repositories/repository-stock.ts'
-import type { FleetPage, StockQuery } from '../operations/stock.ts'
+import type { ProposedPolicyEdits } from '../operations/access-rules/policy-edits.ts'
+import type { ActivityRecorder } from '../operations/activity/activity.ts'
+import type { ListingRowByKind } from '../operations/kinds/kind.ts'
+import type { PageWithInHouseItems } from '../operations/published.ts'
+import type { RepositoryListingFilter } from '../operations/repositories/repository-stock.ts'
+import type { CacheListingQuery, FleetListingPage } from '../operations/stock.ts'
 import type { PreparedExport } from '../operations/transfer/export.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { TransferReport } from '../operations/transfer/transfer-report.ts'
@@ -50,54 +50,61 @@ export interface PageRequest {
   readonly limit: number
 }
 
-type Awaitable<T> = Fixed<T> | Promise<Fixed<T>>
+type Awaitable<T> = DeepReadonly<T> | Promise<DeepReadonly<T>>
 
 /** Lists, follows and cancels background jobs. */
 export interface JobOperations {
   list(page: PageRequest): Awaitable<ListPage<Job>>
   /** @throws MirrorError `ITEM_NOT_FOUND`, as do all methods below */
   get(id: string): Awaitable<Job>
-  items(id: string, page: PageRequest & { readonly outcome?: JobOutcome }): Awaitable<ListPage<JobItem>>
+  items(id: string, page: PageRequest & { readonly outcome?: JobItemOutcome }): Awaitable<ListPage<JobItem>>
   /** Yields the job's current state, then its events until it ends. Keeps a bounded backlog for slow readers. */
-  events(id: string, signal: AbortSignal): AsyncIterable<Fixed<JobEvent>>
+  events(id: string, signal: AbortSignal): AsyncIterable<DeepReadonly<JobEvent>>
   cancel(id: string): Awaitable<Job>
 }
 
 /** Everything that the admin API offers. */
-export interface Operations {
+export interface AdminOperations {
   /** Only in a fleet: the name of this replica, whose directory `cacheListing` and `statistics` describe. */
   readonly replica?: string | undefined
   readonly jobs: JobOperations
   readonly warm: {
-    plan(request: WarmRequest, signal: AbortSignal): Promise<Fixed<WarmPlan>>
-    start(request: WarmRequest): Promise<Fixed<Job>>
+    plan(request: WarmRequest, signal: AbortSignal): Promise<DeepReadonly<WarmPlan>>
+    start(request: WarmRequest): Promise<DeepReadonly<Job>>
   }
-  readonly verify: { start(request: VerifyRequest): Promise<Fixed<Job>> }
+  readonly verify: { start(request: VerifyRequest): Promise<DeepReadonly<Job>> }
   /** The bucket's contents. Undefined outside a fleet. Every method throws MirrorError `BUCKET_*`. */
   readonly fleet?:
     | {
-        list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<FleetPage<Rows[K]>>
-        listRepositories(query: RepositoryQuery, signal: AbortSignal): Promise<FleetPage<CachedRepository>>
+        list<K extends ItemKind>(
+          kind: K,
+          query: CacheListingQuery,
+          signal: AbortSignal,
+        ): Promise<FleetListingPage<ListingRowByKind[K]>>
+        listRepositories(
+          query: RepositoryListingFilter,
+          signal: AbortSignal,
+        ): Promise<FleetListingPage<CachedRepository>>
         statistics(signal: AbortSignal): Promise<FleetStatistics>
       }
     | undefined
   readonly cacheListing: {
-    listPackages(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedPackage>>>
-    listModules(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedModule>>>
+    listPackages(query: CacheListingQuery, signal: AbortSignal): Promise<ListPage<DeepReadonly<CachedPackage>>>
+    listModules(query: CacheListingQuery, signal: AbortSignal): Promise<ListPage<DeepReadonly<CachedModule>>>
   }
   /** Adds the uncached items of in-house origins to a page from `cacheListing` or `fleet`. */
   readonly withPublished: <Row extends { readonly item: string }>(
     page: ListPage<Row>,
-    query: StockQuery & { readonly kind: ItemKind; readonly details: boolean },
-  ) => Promise<PublishedPage<Row>>
+    query: CacheListingQuery & { readonly kind: ItemKind; readonly details: boolean },
+  ) => Promise<PageWithInHouseItems<Row>>
   readonly repositories: {
-    list(query: RepositoryQuery): Promise<ListPage<Fixed<CachedRepository>>>
+    list(query: RepositoryListingFilter): Promise<ListPage<DeepReadonly<CachedRepository>>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
-    purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<Fixed<PurgeResult>>
+    purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>>
   }
-  readonly statistics: { read(): Awaitable<Statistics> }
+  readonly statistics: { read(): Awaitable<MirrorStatistics> }
   /** Recent traffic, rejections and fetches; in a fleet, of all replicas. */
-  readonly activity: Pick<Activity, 'recordsCallers' | 'read' | 'listFetches'>
+  readonly activity: Pick<ActivityRecorder, 'recordsCallers' | 'read' | 'listFetches'>
   readonly origins: { list(): Awaitable<OriginState[]> }
   /** What callers needed and the mirror does not have; in a fleet, of all replicas. */
   readonly wanted: { list(signal: AbortSignal): Promise<WantedItem[]>; clear(lines?: readonly string[]): Promise<void> }
@@ -105,12 +112,12 @@ export interface Operations {
     list(page: PageRequest): Awaitable<ListPage<PinSet>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     get(name: string): Awaitable<PinSet>
-    put(name: string, request: PinRequest): Promise<Fixed<PinSet>>
+    put(name: string, request: PinRequest): Promise<DeepReadonly<PinSet>>
     edit(name: string, change: (items: readonly string[]) => string[]): Promise<void>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     delete(name: string): Promise<void>
   }
-  readonly purge: { purge(scope: ItemScope, options: { readonly forget: boolean }): Promise<Fixed<PurgeResult>> }
+  readonly purge: { purge(scope: ItemScope, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>> }
   readonly cleanup: {
     run(request: CleanupRequest, signal: AbortSignal, onRemoved: (name: string) => void): Promise<CleanupResult>
   }
@@ -119,7 +126,7 @@ export interface Operations {
     refresh(
       request: Omit<RefreshRequest, 'accept'>,
       options: { readonly accept: boolean },
-    ): Promise<Fixed<RefreshResult>>
+    ): Promise<DeepReadonly<RefreshResult>>
   }
   readonly export: {
     /** @throws MirrorError `ITEM_NOT_FOUND` for an unknown pin set, or the error from refetching a lost file */
@@ -159,16 +166,16 @@ export interface Operations {
   }
   /** Contacts no origin. */
   readonly explain: {
-    explain(address: string, version: string | undefined, policy?: string): Promise<Fixed<Explanation>>
+    explain(address: string, version: string | undefined, policy?: string): Promise<DeepReadonly<ExplainResult>>
   }
   readonly accessRules: {
     read(): AccessRules
-    proposeEdits(address: string, version: Version): Promise<PolicyEdits | undefined>
+    proposeEdits(address: string, version: Version): Promise<ProposedPolicyEdits | undefined>
   }
   readonly policy: {
     /** @throws MirrorError `ITEM_NOT_FOUND` for an unknown policy */
     listHidden(
       query: PageRequest & { readonly policy: string | undefined; readonly days: number },
-    ): Promise<ListPage<Fixed<HiddenItem>>>
+    ): Promise<ListPage<DeepReadonly<PolicyHiddenItem>>>
   }
 }

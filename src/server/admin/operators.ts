@@ -1,13 +1,13 @@
 import { hash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { nameOf } from '../../base/token-holder.ts'
+import { getTokenHolderName } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
-import type { Decision, IdentityMatch } from '../access/gate.ts'
+import type { IdentityMatch, JwtDecision } from '../access/gate.ts'
 
 /** A person or program that may use the admin API. */
-export interface Operator {
+export interface AdminOperator {
   /** The name in the log and the audit: that of the token, or the person or project in a JWT. */
   readonly name: string
   /**
@@ -22,7 +22,7 @@ export interface Operator {
 }
 
 /** An operator with a static token. */
-export interface TokenOperator extends Operator {
+export interface StaticTokenOperator extends AdminOperator {
   /** The SHA-256 of the operator's token, in hex. */
   readonly sha256: string
   /** The first millisecond since the epoch at which the token is rejected. */
@@ -30,59 +30,59 @@ export interface TokenOperator extends Operator {
 }
 
 /** Operators by name, as in `admin.tokens`. */
-export type NamedOperators = Readonly<Record<string, Omit<TokenOperator, 'name'>>>
+export type OperatorsByName = Readonly<Record<string, Omit<StaticTokenOperator, 'name'>>>
 
 /** The token that has all rights. */
-export interface MainToken {
+export interface MainAdminToken {
   readonly token: string
   /** Where it comes from: `admin.token` or `admin-token`. */
   readonly name: string
 }
 
 /** Why a request was not authenticated. For a JWT, `error` has the details. */
-export type TokenRefusal =
+export type AdminTokenDenial =
   | { readonly refusal: 'missing' | 'wrong' }
   | { readonly refusal: 'expired'; readonly name: string; readonly expires: number }
   | { readonly refusal: 'wrong' | 'expired'; readonly name?: string; readonly error: Error }
 
 /** Delegates to `JwtVerifier`. Returns undefined if there are no identities. */
-type VerifyJwt = (token: string, requiredIdentity?: string) => Promise<Decision | undefined> | undefined
+type VerifyJwt = (token: string, requiredIdentity?: string) => Promise<JwtDecision | undefined> | undefined
 
-const authenticated = new WeakMap<IncomingMessage, Operator>()
+const authenticated = new WeakMap<IncomingMessage, AdminOperator>()
 
 /** Who may use the admin API: the main token, which has all rights, named operators, and identities with a role. */
-export class Operators {
-  #main: TokenOperator
+export class OperatorAuthenticator {
+  #main: StaticTokenOperator
   readonly #now: () => number
   readonly #verifyJwt: VerifyJwt
-  #named: readonly TokenOperator[] = []
+  #named: readonly StaticTokenOperator[] = []
 
-  constructor(main: MainToken, now: () => number, verifyJwt: VerifyJwt = () => undefined) {
+  constructor(main: MainAdminToken, now: () => number, verifyJwt: VerifyJwt = () => undefined) {
     this.#main = mainOperator(main)
     this.#now = now
     this.#verifyJwt = verifyJwt
   }
 
   /** Replaces all named operators, and the main token if one is given, from the next request on. */
-  replace(named: NamedOperators, main?: MainToken): void {
+  replace(named: OperatorsByName, main?: MainAdminToken): void {
     if (main !== undefined) this.#main = mainOperator(main)
     this.#named = Object.entries(named).map(([name, operator]) => ({ ...operator, name }))
   }
 
   /** Finds a request's operator by its bearer token, and stores it for `getRequestOperator`. Never rejects. */
-  async authenticate(incoming: IncomingMessage): Promise<Operator | TokenRefusal> {
+  async authenticate(incoming: IncomingMessage): Promise<AdminOperator | AdminTokenDenial> {
     const { authorization, [REQUIRE_IDENTITY_HEADER]: requiredIdentity } = incoming.headers
     if (authorization === undefined) return { refusal: 'missing' }
     const [, token] = /^Bearer +(\S+) *$/i.exec(authorization) ?? []
     if (token === undefined) return { refusal: 'wrong' }
     const known = this.identify(token)
     const operator = 'name' in known ? known : await this.#identifyJwt(token, requiredIdentity?.toString())
-    if (!('refusal' in operator)) attributeTo(incoming, operator)
+    if (!('refusal' in operator)) setRequestOperator(incoming, operator)
     return operator
   }
 
   /** Finds the operator of a static token, in constant time. */
-  identify(token: string): TokenOperator | TokenRefusal {
+  identify(token: string): StaticTokenOperator | AdminTokenDenial {
     const digest = hash('sha256', token, 'buffer')
     const [operator] = [this.#main, ...this.#named].filter(({ sha256 }) =>
       timingSafeEqual(digest, Buffer.from(sha256, 'hex')),
@@ -94,26 +94,30 @@ export class Operators {
   }
 
   /** Lists all operators with a static token, including expired ones. Omits the token hashes, for display. */
-  describe(): Omit<TokenOperator, 'sha256'>[] {
+  describe(): Omit<StaticTokenOperator, 'sha256'>[] {
     return [this.#main, ...this.#named].map(({ sha256: _, ...shown }) => shown)
   }
 
   /** The operators whose tokens have not expired. */
-  listValid(): TokenOperator[] {
+  listValid(): StaticTokenOperator[] {
     return [this.#main, ...this.#named].filter(({ expires }) => expires === undefined || this.#now() < expires)
   }
 
-  async #identifyJwt(token: string, requiredIdentity?: string): Promise<Operator | TokenRefusal> {
+  async #identifyJwt(token: string, requiredIdentity?: string): Promise<AdminOperator | AdminTokenDenial> {
     try {
       const verified = await this.#verifyJwt(token, requiredIdentity)
       if (verified === undefined) return { refusal: 'wrong' }
       if (verified.result !== 'yes') throw verified.error
       const { identity, holder, mismatches = [] } = verified
       const cause = mismatches.length === 0 ? undefined : new Error(mismatches.join('; '))
-      const name = nameOf(holder)
+      const name = getTokenHolderName(holder)
       const message = `${name} matches the identity ${identity.name}, which has no admin role${cause ? "; the mirror's log says why no earlier identity matches" : ''}`
       return (
-        operatorFor(verified) ?? { refusal: 'wrong', name, error: new MirrorError('UNAUTHORIZED', message, {}, cause) }
+        identityToOperator(verified) ?? {
+          refusal: 'wrong',
+          name,
+          error: new MirrorError('UNAUTHORIZED', message, {}, cause),
+        }
       )
     } catch (error) {
       if (!isMirrorError(error) || !error.is('TOKEN_REFUSED', 'TOKEN_EXPIRED'))
@@ -121,7 +125,7 @@ export class Operators {
       const { holder } = error.fields
       return {
         refusal: error.code === 'TOKEN_EXPIRED' ? 'expired' : 'wrong',
-        ...(holder && { name: nameOf(holder) }),
+        ...(holder && { name: getTokenHolderName(holder) }),
         error: new MirrorError('UNAUTHORIZED', error.message, {}, error.cause),
       }
     }
@@ -129,26 +133,28 @@ export class Operators {
 }
 
 /** Returns undefined if the identity has no admin role. */
-export function operatorFor({ identity: { name, admin }, holder }: IdentityMatch): Operator | undefined {
-  return admin && { ...admin, name: nameOf(holder) || name, oidc: { identity: name, subject: holder.subject } }
+export function identityToOperator({ identity: { name, admin }, holder }: IdentityMatch): AdminOperator | undefined {
+  return (
+    admin && { ...admin, name: getTokenHolderName(holder) || name, oidc: { identity: name, subject: holder.subject } }
+  )
 }
 
 /** The setting that gives an operator its role, for messages. */
-export function roleSettingOf({ oidc }: Operator): string {
+export function describeRoleSetting({ oidc }: AdminOperator): string {
   return oidc === undefined ? 'admin.tokens' : `admin of the identity ${oidc.identity}`
 }
 
-export function attributeTo(incoming: IncomingMessage, operator: Operator): void {
+export function setRequestOperator(incoming: IncomingMessage, operator: AdminOperator): void {
   authenticated.set(incoming, operator)
 }
 
 /** Returns the operator of a request that `OperatorAuthenticator.authenticate` has accepted. */
-export function operatorOf(incoming: IncomingMessage): Operator {
+export function getRequestOperator(incoming: IncomingMessage): AdminOperator {
   const operator = authenticated.get(incoming)
   if (operator === undefined) throw new Error('this request was not authenticated')
   return operator
 }
 
-function mainOperator({ token, name }: MainToken): TokenOperator {
+function mainOperator({ token, name }: MainAdminToken): StaticTokenOperator {
   return { name, role: 'write', sha256: hash('sha256', token) }
 }

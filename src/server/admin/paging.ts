@@ -1,7 +1,7 @@
-import type { Fixed } from '../../admin-api/common.ts'
+import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { ListPage } from '../cache/list-page.ts'
 import type { PageRequest } from './operations.ts'
-import { plain } from './route.ts'
+import { asMutable } from './route.ts'
 
 /** The page that a client requests. `cursor` is the opaque `next` value of the previous page. */
 interface PageQuery {
@@ -10,17 +10,20 @@ interface PageQuery {
 }
 
 /** Decodes the cursor. A cursor that the mirror never issued is not an error: it decodes to some name too. */
-export function pageRequest({ cursor, limit }: PageQuery): PageRequest {
+export function toPageRequest({ cursor, limit }: PageQuery): PageRequest {
   return { limit, ...(cursor === undefined ? {} : { after: Buffer.from(cursor, 'base64url').toString() }) }
 }
 
 /** Like `toPageResponse`, for a page of the bucket's contents. */
-export function fleetPageOf<Item>(page: ListPage<Item> & { readonly indexedAt: string }) {
-  return { ...pageOf<Item>(page as ListPage<Fixed<Item>>), indexedAt: page.indexedAt }
+export function toFleetPageResponse<Item>(page: ListPage<Item> & { readonly indexedAt: string }) {
+  return { ...toPageResponse<Item>(page as ListPage<DeepReadonly<Item>>), indexedAt: page.indexedAt }
 }
 
 /** Builds the response body for a page, with the name to continue after encoded as a cursor. */
-export function pageOf<Item>({ items, next }: ListPage<Fixed<Item>>): { items: Item[]; next: string | null } {
+export function toPageResponse<Item>({ items, next }: ListPage<DeepReadonly<Item>>): {
+  items: Item[]
+  next: string | null
+} {
   const cursor = next === undefined ? null : Buffer.from(next).toString('base64url')
-  return { items: items.map((item) => plain<Item>(item)), next: cursor }
+  return { items: items.map((item) => asMutable<Item>(item)), next: cursor }
 }

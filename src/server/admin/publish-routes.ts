@@ -2,16 +2,16 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PublishQuery, PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { matchesAddress } from '../../terraform/protocol/address-pattern.ts'
-import { assertItemVersion, formatItemAddress, parseFullAddress } from '../../terraform/protocol/item-address.ts'
-import type { AdminEnv } from './admin-env.ts'
-import type { Operations } from './operations.ts'
-import { operatorOf, roleSettingOf } from './operators.ts'
-import { atMinimumRate } from './request-limits.ts'
-import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
-import { bodyOf } from './transfer-routes.ts'
+import { matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
+import { assertItemVersion, formatItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import type { AdminOperations } from './operations.ts'
+import { describeRoleSetting, getRequestOperator } from './operators.ts'
+import { enforceMinimumUploadRate } from './request-limits.ts'
+import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { streamRequestBody } from './transfer-routes.ts'
 
-const publishing = createRoute({
+const publishing = defineAdminRoute({
   method: 'post',
   path: '/publish',
   operationId: 'publish',
@@ -23,31 +23,31 @@ const publishing = createRoute({
     query: PublishQuery,
     body: { required: true, content: { 'application/x-tar': { schema: z.string().meta({ format: 'binary' }) } } },
   },
-  responses: { 200: jsonResponse(PublishResult, 'The version is published.'), default: failure },
+  responses: { 200: defineJsonResponse(PublishResult, 'The version is published.'), default: ERROR_RESPONSE_SPEC },
 })
 
 /** `/publish`, the only route that the role `publish` allows. */
-export function createPublishRoutes(parts: Pick<Operations, 'publish'>): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(publishing, async (context) => {
     const { incoming } = context.env
     const query = context.req.valid('query')
-    const item = parseFullAddress(query.address)
+    const item = parseFullItemAddress(query.address)
     const version = query.version === undefined ? undefined : assertItemVersion(item.kind, query.version)
     const address = formatItemAddress(item)
     context.var.change.target = version === undefined ? address : `${address} ${version}`
-    const operator = operatorOf(incoming)
+    const operator = getRequestOperator(incoming)
     const { name, role, addresses = [] } = operator
     const authorize = (served: string): void => {
-      if (role !== 'publish' || addresses.some((pattern) => matchesAddress(pattern, served))) return
+      if (role !== 'publish' || addresses.some((pattern) => matchesAddressPattern(pattern, served))) return
       const reason = served === address ? '' : ', whose origin has the same directory'
-      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (${roleSettingOf(operator)})`
+      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (${describeRoleSetting(operator)})`
       throw new MirrorError('ROLE_INSUFFICIENT', message, {})
     }
     authorize(address)
     const { signal } = context.req.raw
     const force = query.force === 'true'
-    const body = atMinimumRate(bodyOf(incoming))
+    const body = enforceMinimumUploadRate(streamRequestBody(incoming))
     const result = await parts.publish({ ...item, version }, body, { signal, authorize, force })
     context.var.change.target = `${address} ${result.version}`
     return context.json(result, 200)

@@ -1,24 +1,24 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult } from '../../admin-api/changes.ts'
-import { type CachedRepository, RepositoryPage, RepositoryQuery } from '../../admin-api/stock.ts'
+import { type CachedRepository, CachedRepositoryPage, RepositoryListQuery } from '../../admin-api/stock.ts'
 import { formatRepositoryAddress, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import type { AdminEnv } from './admin-env.ts'
-import type { Operations } from './operations.ts'
-import { fleetPageOf, pageOf, pageRequest } from './paging.ts'
-import { createRoute, createRoutes, failure, jsonResponse, plain } from './route.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import type { AdminOperations } from './operations.ts'
+import { toFleetPageResponse, toPageRequest, toPageResponse } from './paging.ts'
+import { asMutable, createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
-const list = createRoute({
+const list = defineAdminRoute({
   method: 'get',
   path: '/repositories',
   operationId: 'listRepositories',
   summary: 'The cached git repositories, by name.',
   tags: ['stock'],
-  request: { query: RepositoryQuery },
-  responses: { 200: jsonResponse(RepositoryPage, 'A page of repositories.'), default: failure },
+  request: { query: RepositoryListQuery },
+  responses: { 200: defineJsonResponse(CachedRepositoryPage, 'A page of repositories.'), default: ERROR_RESPONSE_SPEC },
 })
 
-const purge = createRoute({
+const purge = defineAdminRoute({
   method: 'delete',
   path: '/repositories',
   operationId: 'purgeRepository',
@@ -26,7 +26,7 @@ const purge = createRoute({
   tags: ['changes'],
   // The address is not in the path, because it has any number of slashes.
   request: { query: PurgeQuery.extend({ address: z.string().max(512) }) },
-  responses: { 200: jsonResponse(PurgeResult, 'What was removed.'), default: failure },
+  responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: ERROR_RESPONSE_SPEC },
 })
 
 /** Cached git repositories: `/repositories`. */
@@ -34,21 +34,21 @@ export function createRepositoryRoutes({
   repositories,
   replica,
   fleet,
-}: Pick<Operations, 'repositories' | 'replica' | 'fleet'>): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+}: Pick<AdminOperations, 'repositories' | 'replica' | 'fleet'>): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(list, async (context) => {
     const { scope, cursor, limit, ...filters } = context.req.valid('query')
-    const query = { ...filters, ...pageRequest({ cursor, limit }) }
+    const query = { ...filters, ...toPageRequest({ cursor, limit }) }
     if (scope === 'fleet' && fleet !== undefined)
-      return context.json(fleetPageOf(await fleet.listRepositories(query, context.req.raw.signal)), 200)
+      return context.json(toFleetPageResponse(await fleet.listRepositories(query, context.req.raw.signal)), 200)
     const page = await repositories.list(query)
-    return context.json({ ...pageOf<CachedRepository>(page), ...(replica !== undefined && { replica }) }, 200)
+    return context.json({ ...toPageResponse<CachedRepository>(page), ...(replica !== undefined && { replica }) }, 200)
   })
   routes.openapi(purge, async (context) => {
     const { address: name, forget } = context.req.valid('query')
     const address = parseRepositoryName(name)
     context.var.change.target = formatRepositoryAddress(address)
-    return context.json(plain<PurgeResult>(await repositories.purge(address, { forget: forget === 'true' })), 200)
+    return context.json(asMutable<PurgeResult>(await repositories.purge(address, { forget: forget === 'true' })), 200)
   })
   return routes
 }

@@ -2,11 +2,11 @@ import type { IncomingMessage } from 'node:http'
 import { addAbortSignal } from 'node:stream'
 import { text as readText } from 'node:stream/consumers'
 import type { MiddlewareHandler } from 'hono'
-import { Budget } from '../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../base/concurrency/budget.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { measureJson } from '../../terraform/protocol/json-size.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { requestInvalid } from './request-problems.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { createInvalidRequestError } from './request-problems.ts'
 
 /** Enough for the lock files and configurations of a whole company. */
 const MAX_BODY_BYTES = 32_000_000
@@ -29,21 +29,22 @@ const MIN_BYTES_PER_SECOND = 10_000
  * Reads a request's JSON body once it fits into the shared budget, and holds that share until the handler returns.
  * Rejects a body that is too large, or of unknown size, before reading any of it.
  */
-export function limitBodies(): MiddlewareHandler<AdminEnv> {
+export function limitRequestBodies(): MiddlewareHandler<AdminHonoEnv> {
   const name = `admin requests (${TOTAL_BODY_BYTES / 1_000_000} MB together)`
-  const budget = new Budget({ name, total: TOTAL_BODY_BYTES, maxWaitMs: BODY_WAIT_MS })
+  const budget = new ResourceBudget({ name, total: TOTAL_BODY_BYTES, maxWaitMs: BODY_WAIT_MS })
   return async ({ req, env }, next) => {
-    if (req.header('transfer-encoding') !== undefined) throw requestInvalid(['body: needs a Content-Length'])
+    if (req.header('transfer-encoding') !== undefined) throw createInvalidRequestError(['body: needs a Content-Length'])
     const bytes = Number(req.header('content-length') ?? 0)
-    if (bytes > MAX_BODY_BYTES) throw requestInvalid([`body: larger than ${MAX_BODY_BYTES / 1_000_000} MB`])
+    if (bytes > MAX_BODY_BYTES) throw createInvalidRequestError([`body: larger than ${MAX_BODY_BYTES / 1_000_000} MB`])
     if (bytes === 0) return await next()
     using _share = await budget.acquire(Math.max(bytes, MIN_SHARE_BYTES))
     const text = await readText(addAbortSignal(AbortSignal.timeout(RECEIVE_MS), env.incoming)).catch(
       (error: unknown) => {
-        throw requestInvalid(['body: the upload was interrupted'], error)
+        throw createInvalidRequestError(['body: the upload was interrupted'], error)
       },
     )
-    if (measureJson(text).values > MAX_VALUES) throw requestInvalid([`body: more than ${MAX_VALUES} JSON values`])
+    if (measureJson(text).values > MAX_VALUES)
+      throw createInvalidRequestError([`body: more than ${MAX_VALUES} JSON values`])
     // The route parses this. If Hono read the body, it would keep the bytes as well as the text.
     Object.assign(req.bodyCache, { text: Promise.resolve(text) })
     await next()
@@ -51,13 +52,13 @@ export function limitBodies(): MiddlewareHandler<AdminEnv> {
 }
 
 /** Keeps a connection open while a long operation sends nothing. Node.js restores the limit for the next request. */
-export function allowSilence({ socket }: IncomingMessage): void {
+export function disableIdleTimeout({ socket }: IncomingMessage): void {
   socket.setTimeout(0)
 }
 
 /** Lets `total` transfers run at a time, each until its handler has returned and its response has ended. */
-export function limitTransfers(name: string, total: number): MiddlewareHandler<AdminEnv> {
-  const budget = new Budget({ name: `${name} (${total} at a time)`, total, maxWaitMs: TRANSFER_WAIT_MS })
+export function limitConcurrentTransfers(name: string, total: number): MiddlewareHandler<AdminHonoEnv> {
+  const budget = new ResourceBudget({ name: `${name} (${total} at a time)`, total, maxWaitMs: TRANSFER_WAIT_MS })
   return async ({ env: { outgoing } }, next) => {
     const share = await budget.acquire()
     try {
@@ -74,14 +75,14 @@ export function limitTransfers(name: string, total: number): MiddlewareHandler<A
  * the time spent waiting for the client counts.
  * @throws MirrorError `REQUEST_INVALID`
  */
-export async function* atMinimumRate(body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+export async function* enforceMinimumUploadRate(body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
   let creditMs = MAX_LAG_MS
   try {
     for (;;) {
       const [next, startedAt] = [body.next(), performance.now()]
       if (!(await settledWithin(next, creditMs))) {
         const rate = `${MIN_BYTES_PER_SECOND / 1_000} kB/s`
-        throw requestInvalid([
+        throw createInvalidRequestError([
           `body: the upload stalled, or was slower than ${rate}; check the connection and try again`,
         ])
       }

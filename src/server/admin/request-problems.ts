@@ -7,14 +7,17 @@ const MAX_LOCATION_LENGTH = 200
 type Issue = z.core.$ZodIssue
 
 /** Combines all validation issues of one part of a request into one error, without echoing the values. */
-export function invalidRequest(part: 'body' | 'query' | 'path', issues: readonly Issue[]): MirrorError {
+export function zodIssuesToRequestError(part: 'body' | 'query' | 'path', issues: readonly Issue[]): MirrorError {
   const problems = issues.slice(0, MAX_PROBLEMS).flatMap((issue) => describeIssue(part, issue, []))
   if (issues.length > MAX_PROBLEMS) problems.push(`and ${issues.length - MAX_PROBLEMS} more`)
-  return requestInvalid(problems)
+  return createInvalidRequestError(problems)
 }
 
 /** @param problems human-readable messages, each with its location in the request */
-export function requestInvalid(problems: readonly string[], cause?: unknown): MirrorError<'REQUEST_INVALID'> {
+export function createInvalidRequestError(
+  problems: readonly string[],
+  cause?: unknown,
+): MirrorError<'REQUEST_INVALID'> {
   return new MirrorError('REQUEST_INVALID', `the request is not valid: ${problems.join('; ')}`, { problems }, cause)
 }
 

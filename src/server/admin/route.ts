@@ -1,16 +1,16 @@
 import { createRoute as createTypedRoute, OpenAPIHono, type RouteConfig } from '@hono/zod-openapi'
 import { z } from 'zod'
-import { type Fixed, Problem } from '../../admin-api/common.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { invalidRequest } from './request-problems.ts'
+import { ApiErrorBody, type DeepReadonly } from '../../admin-api/common.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { zodIssuesToRequestError } from './request-problems.ts'
 
 const PARTS: Readonly<Record<string, 'body' | 'query' | 'path'>> = { json: 'body', query: 'query', param: 'path' }
 
 /** Creates an empty router. A request that fails a route's schemas is rejected with all validation errors. */
-export function createRoutes(): OpenAPIHono<AdminEnv> {
-  return new OpenAPIHono<AdminEnv>({
+export function createAdminRouter(): OpenAPIHono<AdminHonoEnv> {
+  return new OpenAPIHono<AdminHonoEnv>({
     defaultHook: (result) => {
-      if (!result.success) throw invalidRequest(PARTS[result.target] ?? 'body', result.error.issues)
+      if (!result.success) throw zodIssuesToRequestError(PARTS[result.target] ?? 'body', result.error.issues)
     },
   })
 }
@@ -19,28 +19,28 @@ export function createRoutes(): OpenAPIHono<AdminEnv> {
  * Defines a route and its OpenAPI entry. `operationId` is also the action in the audit log. A route without `query`
  * takes no query parameters.
  */
-export function createRoute<
+export function defineAdminRoute<
   Path extends string,
   Config extends Omit<RouteConfig, 'path'> & { path: Path; operationId: string; summary: string },
 >(config: Config) {
   return createTypedRoute(config)
 }
 
-export const noQuery = z.strictObject({})
+export const emptyQuerySchema = z.strictObject({})
 
-export function body<Schema extends z.ZodType>(schema: Schema) {
+export function defineJsonBody<Schema extends z.ZodType>(schema: Schema) {
   return { required: true, content: { 'application/json': { schema } } } as const
 }
 
 /** Describes a JSON response for the OpenAPI document. */
-export function jsonResponse<Schema extends z.ZodType>(schema: Schema, description: string) {
+export function defineJsonResponse<Schema extends z.ZodType>(schema: Schema, description: string) {
   return { description, content: { 'application/json': { schema } } } as const
 }
 
 /** The OpenAPI description of every error response. */
-export const failure = jsonResponse(Problem, 'What went wrong, why, and what to do.')
+export const ERROR_RESPONSE_SPEC = defineJsonResponse(ApiErrorBody, 'What went wrong, why, and what to do.')
 
 /** Casts away `readonly` for Hono's types. Hono does not modify the value. */
-export function plain<T>(value: Fixed<T>): T {
+export function asMutable<T>(value: DeepReadonly<T>): T {
   return value as T
 }

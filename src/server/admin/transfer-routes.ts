@@ -3,13 +3,19 @@ import { ReadableStream } from 'node:stream/web'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { Context } from 'hono'
 import { z } from 'zod'
-import { ExportQuery, formatSigner, ImportQuery, ImportResult, SIGNED_IMPORT_MS } from '../../admin-api/transfer.ts'
-import { exchangeOf } from '../http/requests/exchange.ts'
-import type { AdminEnv } from './admin-env.ts'
-import { redactPrefix } from './audited.ts'
-import type { Operations } from './operations.ts'
-import { requestInvalid } from './request-problems.ts'
-import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
+import {
+  ExportQuery,
+  formatExportSigner,
+  ImportQuery,
+  ImportResult,
+  SIGNED_IMPORT_TIMEOUT_MS,
+} from '../../admin-api/transfer.ts'
+import { getHttpExchange } from '../http/requests/exchange.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { redactNamePrefix } from './audited.ts'
+import type { AdminOperations } from './operations.ts'
+import { createInvalidRequestError } from './request-problems.ts'
+import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -17,7 +23,7 @@ const MAX_WARNING_LENGTH = 3_000
 const tags = ['transfer']
 const archive = { [TAR]: { schema: z.string().meta({ format: 'binary' }) } }
 
-const exporting = createRoute({
+const exporting = defineAdminRoute({
   method: 'get',
   path: '/export',
   operationId: 'export',
@@ -45,11 +51,11 @@ const exporting = createRoute({
           .meta({ description: 'What is left out, and what changes for clients. One line each, percent-encoded.' }),
       }),
     },
-    default: failure,
+    default: ERROR_RESPONSE_SPEC,
   },
 })
 
-const importing = createRoute({
+const importing = defineAdminRoute({
   method: 'post',
   path: '/import',
   operationId: 'import',
@@ -58,12 +64,12 @@ const importing = createRoute({
   description:
     'An export may be compressed with gzip or zstd. With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
   request: { query: ImportQuery, body: { required: true, content: archive } },
-  responses: { 200: jsonResponse(ImportResult, 'The result for each item.'), default: failure },
+  responses: { 200: defineJsonResponse(ImportResult, 'The result for each item.'), default: ERROR_RESPONSE_SPEC },
 })
 
 /** Transfers between mirrors: `/export`, `/import`. */
-export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'>): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createTransferRoutes(parts: Pick<AdminOperations, 'export' | 'import'>): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(exporting, async (context) => {
     const { since, ...selection } = context.req.valid('query')
     const { raw } = context.req
@@ -72,7 +78,7 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
       raw.signal,
     )
     const url = new URL(raw.url)
-    if (selection.prefix.includes('@')) url.searchParams.set('prefix', redactPrefix(selection.prefix))
+    if (selection.prefix.includes('@')) url.searchParams.set('prefix', redactNamePrefix(selection.prefix))
     context.var.change.target = `${prepared.items} items${url.search.replace('?', ' with ')}`
     return new Response(ReadableStream.from(countSentBytes(prepared.archive(), context)) as BodyInit, {
       headers: {
@@ -88,12 +94,12 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
     const { incoming } = context.env
     const { change } = context.var
     const { layout, signature } = context.req.valid('query')
-    if (signature !== undefined) incoming.once('end', () => incoming.socket.setTimeout(SIGNED_IMPORT_MS))
-    const result = await parts.import.importArchive(bodyOf(incoming), context.req.raw.signal, {
+    if (signature !== undefined) incoming.once('end', () => incoming.socket.setTimeout(SIGNED_IMPORT_TIMEOUT_MS))
+    const result = await parts.import.importArchive(streamRequestBody(incoming), context.req.raw.signal, {
       layout,
       signature: signature === undefined ? undefined : Buffer.from(signature),
       onVerified(signer) {
-        change.signer = formatSigner(signer)
+        change.signer = formatExportSigner(signer)
       },
     })
     change.items = result.items.filter(({ outcome }) => outcome === 'done').map(({ item }) => item)
@@ -114,21 +120,21 @@ function formatWarnings(warnings: readonly string[]): string {
 }
 
 /** @throws MirrorError `REQUEST_INVALID` if the client disconnects before the end of the body */
-export async function* bodyOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+export async function* streamRequestBody(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
   try {
     // Keep the connection open, because the response may be sent before the request ends.
     yield* incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>
   } catch (error) {
-    throw requestInvalid(['body: the upload was interrupted'], error)
+    throw createInvalidRequestError(['body: the upload was interrupted'], error)
   }
 }
 
 /** Records the bytes sent and any error for the request log. Hono would print the error outside the log. */
 async function* countSentBytes(
   bytes: AsyncIterable<Uint8Array>,
-  { env }: Context<AdminEnv>,
+  { env }: Context<AdminHonoEnv>,
 ): AsyncGenerator<Uint8Array> {
-  const exchange = exchangeOf(env.incoming)
+  const exchange = getHttpExchange(env.incoming)
   try {
     for await (const chunk of bytes) {
       exchange.sentBytes += chunk.length

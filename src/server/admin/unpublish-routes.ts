@@ -4,23 +4,23 @@ import {
   assertItemVersion,
   formatItemName,
   type ItemVersion,
-  parseFullAddress,
+  parseFullItemAddress,
 } from '../../terraform/protocol/item-address.ts'
-import type { AdminEnv } from './admin-env.ts'
-import type { Operations } from './operations.ts'
-import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import type { AdminOperations } from './operations.ts'
+import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
-const previewing = createRoute({
+const previewing = defineAdminRoute({
   method: 'get',
   path: '/unpublish',
   operationId: 'previewUnpublish',
   summary: 'Shows where a version of an in-house origin is stored, and who fetched it.',
   tags: ['publish'],
   request: { query: UnpublishPreviewQuery },
-  responses: { 200: jsonResponse(UnpublishPreview, 'What would be deleted.'), default: failure },
+  responses: { 200: defineJsonResponse(UnpublishPreview, 'What would be deleted.'), default: ERROR_RESPONSE_SPEC },
 })
 
-const unpublishing = createRoute({
+const unpublishing = defineAdminRoute({
   method: 'post',
   path: '/unpublish',
   operationId: 'unpublish',
@@ -28,12 +28,15 @@ const unpublishing = createRoute({
   tags: ['publish'],
   description: 'It is safe to repeat, and finishes what an interrupted request began.',
   request: { query: UnpublishQuery },
-  responses: { 200: jsonResponse(UnpublishResult, 'The version is no longer served.'), default: failure },
+  responses: {
+    200: defineJsonResponse(UnpublishResult, 'The version is no longer served.'),
+    default: ERROR_RESPONSE_SPEC,
+  },
 })
 
 /** `/unpublish`. The role `publish` does not allow it, so that a leaked CI token cannot destroy releases. */
-export function createUnpublishRoutes({ unpublish }: Pick<Operations, 'unpublish'>): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createUnpublishRoutes({ unpublish }: Pick<AdminOperations, 'unpublish'>): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(previewing, async (context) => {
     return context.json(await unpublish.preview(parseItemVersion(context.req.valid('query'))), 200)
   })
@@ -47,6 +50,6 @@ export function createUnpublishRoutes({ unpublish }: Pick<Operations, 'unpublish
 }
 
 function parseItemVersion({ address, version }: { address: string; version: string }): ItemVersion {
-  const item = parseFullAddress(address)
+  const item = parseFullItemAddress(address)
   return { ...item, version: assertItemVersion(item.kind, version) }
 }

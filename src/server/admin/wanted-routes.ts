@@ -1,32 +1,39 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { ClearWantedRequest, WantedList } from '../../admin-api/wanted.ts'
-import type { AdminEnv } from './admin-env.ts'
-import type { Operations } from './operations.ts'
-import { body, createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import type { AdminOperations } from './operations.ts'
+import {
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonBody,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
 
-const list = createRoute({
+const list = defineAdminRoute({
   method: 'get',
   path: '/wanted',
   operationId: 'listWanted',
   summary: 'What callers needed and the mirror does not have. In a fleet, from all replicas.',
   tags: ['stock'],
-  request: { query: noQuery },
-  responses: { 200: jsonResponse(WantedList, 'The wanted list.'), default: failure },
+  request: { query: emptyQuerySchema },
+  responses: { 200: defineJsonResponse(WantedList, 'The wanted list.'), default: ERROR_RESPONSE_SPEC },
 })
 
-const clear = createRoute({
+const clear = defineAdminRoute({
   method: 'delete',
   path: '/wanted',
   operationId: 'clearWanted',
   summary: 'Removes the given lines, or all, from the wanted list. What is still needed returns with its next request.',
   tags: ['stock'],
-  request: { query: noQuery, body: { ...body(ClearWantedRequest), required: false } },
-  responses: { 204: { description: 'The entries are removed.' }, default: failure },
+  request: { query: emptyQuerySchema, body: { ...defineJsonBody(ClearWantedRequest), required: false } },
+  responses: { 204: { description: 'The entries are removed.' }, default: ERROR_RESPONSE_SPEC },
 })
 
 /** The wanted list: `/wanted`. */
-export function createWantedRoutes({ wanted }: Pick<Operations, 'wanted'>): OpenAPIHono<AdminEnv> {
-  const routes = createRoutes()
+export function createWantedRoutes({ wanted }: Pick<AdminOperations, 'wanted'>): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
   routes.openapi(list, async (context) => context.json({ items: await wanted.list(context.req.raw.signal) }, 200))
   routes.openapi(clear, async (context) => {
     await wanted.clear(context.req.valid('json').lines)

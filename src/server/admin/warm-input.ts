@@ -1,11 +1,11 @@
 import type { HonoRequest } from 'hono'
 import type { z } from 'zod'
 import { WarmQuery, WarmRequest } from '../../admin-api/warm.ts'
-import { attempt } from '../../base/errors.ts'
-import { decodeText } from '../../base/files/text-file.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { parseWarmSource } from '../../terraform/protocol/warm-source.ts'
-import { invalidRequest, requestInvalid } from './request-problems.ts'
+import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
 
 const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
 
@@ -31,15 +31,16 @@ export async function readWarmInput(http: HonoRequest): Promise<WarmRequest & { 
     dryRun: flag('dryRun') === true,
   }
   const wait = flag('wait') ?? (request.strict === true || request.pin !== undefined)
-  if (request.strict && !wait) throw requestInvalid(['strict: needs the result, so wait cannot be false'])
-  if (request.dryRun && request.pin !== undefined) throw requestInvalid(['pin: a dry run fetches nothing to pin'])
+  if (request.strict && !wait) throw createInvalidRequestError(['strict: needs the result, so wait cannot be false'])
+  if (request.dryRun && request.pin !== undefined)
+    throw createInvalidRequestError(['pin: a dry run fetches nothing to pin'])
   return { ...request, wait }
 }
 
 function parse<Schema extends z.ZodType>(part: 'query' | 'body', schema: Schema, value: unknown): z.output<Schema> {
   const { success, data, error } = schema.safeParse(value)
   if (success) return data
-  throw invalidRequest(part, error.issues)
+  throw zodIssuesToRequestError(part, error.issues)
 }
 
 /** Any content type other than JSON means a lock file, because curl labels every body as a form by default. */
@@ -51,22 +52,24 @@ async function readBody(http: HonoRequest): Promise<unknown> {
   if (type === '' && text === '') return {}
   const looksLikeJson = /^\s*[{[]/.test(text)
   if (JSON_TYPE.test(type) || (type === '' && looksLikeJson)) {
-    const json: unknown = attempt(() => JSON.parse(text))
+    const json: unknown = tryOrUndefined(() => JSON.parse(text))
     if (json !== undefined) return json
-    throw requestInvalid(['body: expected JSON'])
+    throw createInvalidRequestError(['body: expected JSON'])
   }
-  if (text.trim() === '') throw requestInvalid(['body: empty; expected JSON or a lock file'])
-  if (looksLikeJson) throw requestInvalid(['Content-Type: expected application/json'])
+  if (text.trim() === '') throw createInvalidRequestError(['body: empty; expected JSON or a lock file'])
+  if (looksLikeJson) throw createInvalidRequestError(['Content-Type: expected application/json'])
   return { lockFiles: [readPostedLockFile(text)] }
 }
 
 function readPostedLockFile(text: string): string {
   // The byte order mark of UTF-16 is not valid UTF-8, so it arrives as replacement characters.
-  const decoded = decodeText(Buffer.from(text.replace(/^\ufffd+/, '')))
-  if ('problem' in decoded) throw requestInvalid([`body: the lock file ${decoded.problem}`])
+  const decoded = tryDecodeTextFile(Buffer.from(text.replace(/^\ufffd+/, '')))
+  if ('problem' in decoded) throw createInvalidRequestError([`body: the lock file ${decoded.problem}`])
   // Lock files begin with a comment, so without line breaks they are valid and lock nothing.
   if (!text.includes('\n') && /^\s*(?:#|\/\/)/.test(text)) {
-    throw requestInvalid(['body: expected a lock file, but got one line; use curl --data-binary @FILE, not --data'])
+    throw createInvalidRequestError([
+      'body: expected a lock file, but got one line; use curl --data-binary @FILE, not --data',
+    ])
   }
   return decoded.text
 }
@@ -77,6 +80,6 @@ function splitSource<Entry extends { source: string; version: string }>(entry: E
   const separator = isRepositoryName(entry.source) ? /^(?:(?!(?<!:)\/\/|\?)\S)+\s/ : /[@\s]/
   const hasVersion = separator.test(entry.source)
   return hasVersion && entry.version === 'latest'
-    ? { ...entry, ...attempt(() => parseWarmSource(entry.source)) }
+    ? { ...entry, ...tryOrUndefined(() => parseWarmSource(entry.source)) }
     : entry
 }

@@ -1,5 +1,10 @@
 import { isMirrorError } from '../../base/errors.ts'
-import { formatItemName, type ItemVersion, parseFullAddress, SYNTAX } from '../../terraform/protocol/item-address.ts'
+import {
+  formatItemName,
+  ITEM_ADDRESS_SYNTAX,
+  type ItemVersion,
+  parseFullItemAddress,
+} from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -41,10 +46,14 @@ export function formatModuleName({ address, version }: ModuleId): string {
 export function parseItemName(name: string): ItemVersion | undefined {
   const [address = '', versionText = '', platform] = name.split(' ')
   try {
-    const item = parseFullAddress(address)
-    const version = SYNTAX[item.kind].parseVersion(versionText)
+    const item = parseFullItemAddress(address)
+    const version = ITEM_ADDRESS_SYNTAX[item.kind].parseVersion(versionText)
     if (version === undefined) return undefined
-    const id = { ...item, version, ...(SYNTAX[item.kind].hasPlatforms && { platform: parsePlatform(platform ?? '') }) }
+    const id = {
+      ...item,
+      version,
+      ...(ITEM_ADDRESS_SYNTAX[item.kind].hasPlatforms && { platform: parsePlatform(platform ?? '') }),
+    }
     return formatItemName(id) === name ? id : undefined
   } catch (error) {
     if (isMirrorError(error)) return undefined
@@ -53,7 +62,7 @@ export function parseItemName(name: string): ItemVersion | undefined {
 }
 
 /** Narrows an item to a package; undefined for other kinds and for a release as a whole. */
-export function asPackage(id: ItemVersion | undefined): PackageId | undefined {
+export function toPackageId(id: ItemVersion | undefined): PackageId | undefined {
   if (id?.kind !== 'provider' || id.platform === undefined) return undefined
   return { address: id.address, version: id.version, platform: id.platform }
 }

@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../base/errors.ts'
-import type { Authentication } from '../../terraform/protocol/authentication.ts'
-import type { Objection } from '../policy/policy.ts'
+import type { PackageAuthentication } from '../../terraform/protocol/authentication.ts'
+import type { PolicyViolation } from '../policy/policy.ts'
 
 /**
  * The events that the use cases report, all implemented by the metrics. The methods never throw, and are cheap enough
@@ -8,9 +8,9 @@ import type { Objection } from '../policy/policy.ts'
  */
 
 /** Fetching and verifying. */
-export interface MirrorObserver {
+export interface FetchObserver {
   /** One platform of a release was accepted by this rule, or its metadata or archive was rejected with this code. */
-  verificationEnded(result: Authentication['rule'] | ErrorCode): void
+  verificationEnded(result: PackageAuthentication['rule'] | ErrorCode): void
   /**
    * An origin offered different bytes for a frozen version, and they were rejected. `kept` is the version's name if
    * clients still get its first copy.
@@ -23,14 +23,14 @@ export interface MirrorObserver {
 /** What policies hide. */
 export interface PolicyObserver {
   /** A caller requested something that a policy hides, or would hide. */
-  policyViolated(violation: Objection): void
+  policyViolated(violation: PolicyViolation): void
 }
 
 /** Why a file was evicted: it was unused, or an orphan, to which no record refers. */
 export type EvictionReason = 'unused' | 'orphan'
 
 /** Making room on the disk. */
-export interface SpaceObserver {
+export interface DiskSpaceObserver {
   /** An item or an orphan was deleted. `bytes` is the freed disk space, or 0 if another item shares the blob. */
   evicted(eviction: { readonly reason: EvictionReason; readonly bytes: number }): void
   /** A download was rejected with `STORAGE_FULL`, because nothing could be evicted for it. */

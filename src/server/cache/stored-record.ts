@@ -26,7 +26,7 @@ export async function readStoredRecord<T>(
  */
 
 /** A SHA-256 digest. */
-export const sha256 = z.string().transform((text, context): Sha256 => {
+export const storedSha256Schema = z.string().transform((text, context): Sha256 => {
   const digest = parseSha256(text)
   if (digest !== undefined) return digest
   context.addIssue({ code: 'custom', message: 'not a SHA-256 digest' })
@@ -34,7 +34,7 @@ export const sha256 = z.string().transform((text, context): Sha256 => {
 })
 
 /** `h1:` or `zh:`. */
-export const packageHash = z.string().transform((text, context): PackageHash => {
+export const packageHashSchema = z.string().transform((text, context): PackageHash => {
   const hash = parsePackageHash(text)
   if (hash !== undefined) return hash
   context.addIssue({ code: 'custom', message: 'not a package hash' })
@@ -42,10 +42,10 @@ export const packageHash = z.string().transform((text, context): PackageHash => 
 })
 
 /** A canonical provider version. */
-export const version = createVersionSchema(parseVersion)
+export const providerVersionSchema = createVersionSchema(parseVersion)
 
 /** A canonical module version. */
-export const moduleVersion = createVersionSchema(parseModuleVersion)
+export const moduleVersionSchema = createVersionSchema(parseModuleVersion)
 
 function createVersionSchema(parse: (text: string) => Version | undefined) {
   return z.string().transform((text, context): Version => {

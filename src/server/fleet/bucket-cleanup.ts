@@ -1,15 +1,20 @@
 import { z } from 'zod'
-import { each } from '../../base/concurrency/each.ts'
-import { forAddress } from '../../terraform/protocol/item-address.ts'
+import { forEachConcurrently } from '../../base/concurrency/each.ts'
+import { dispatchByItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../cache/item-name.ts'
-import { type BlobObject, blobName, isSpare, ORPHAN_AGE_MS } from '../store/bucket/bucket-blobs.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
+import {
+  type BucketBlobObject,
+  blobObjectName,
+  isSpareBlobCopy,
+  MIN_ORPHAN_BLOB_AGE_MS,
+} from '../store/bucket/bucket-blobs.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { BucketIndex } from './bucket-index.ts'
-import type { FleetParts, SharedKinds } from './fleet-parts.ts'
-import type { IndexCache } from './index-cache.ts'
+import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
+import type { BucketIndexCache } from './index-cache.ts'
 import { purgeSharedRepository } from './shared-tags.ts'
-import type { SharedUsage } from './shared-usage.ts'
+import type { SharedUsageTracker } from './shared-usage.ts'
 
 const CONCURRENCY = 8
 
@@ -20,9 +25,9 @@ export interface BucketLimits {
 }
 
 export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'sharedPins' | 'pins' | 'shutdown' | 'log'> {
-  readonly kinds: SharedKinds
-  readonly indexCache: IndexCache
-  readonly usage: SharedUsage
+  readonly kinds: FleetItemKinds
+  readonly indexCache: BucketIndexCache
+  readonly usage: SharedUsageTracker
   /** Undefined if this replica evicts nothing from the bucket. */
   readonly limits: BucketLimits | undefined
 }
@@ -41,7 +46,7 @@ export class BucketCleanup {
    */
   async deleteBlobs(released: Iterable<string> = []) {
     const { store, indexCache, shutdown: signal, log } = this.#parts
-    const orphanedBefore = store.bucket.now() - ORPHAN_AGE_MS
+    const orphanedBefore = store.bucket.now() - MIN_ORPHAN_BLOB_AGE_MS
     const blobs = await store.waits.retryUntilOutageTimeout(() => Array.fromAsync(store.blobs.list()))
     let { index } = await indexCache.current()
     if (!index.isComplete)
@@ -49,14 +54,14 @@ export class BucketCleanup {
         'the bucket has invalid records; archives without a record are kept until the invalid records are replaced',
       )
     const releasedDigests = new Set(released)
-    const objects = new Map<string, BlobObject>(blobs.map((blob) => [blob.name, blob]))
+    const objects = new Map<string, BucketBlobObject>(blobs.map((blob) => [blob.name, blob]))
     // A listing may lack the newest objects.
     for (const digest of releasedDigests) {
-      const name = blobName(digest)
+      const name = blobObjectName(digest)
       if (!objects.has(name)) objects.set(name, { name, digest, size: 0, modifiedAt: Infinity })
     }
-    const isOld = ({ modifiedAt }: Pick<BlobObject, 'modifiedAt'>): boolean => modifiedAt < orphanedBefore
-    const findKept = (among: readonly BlobObject[]): Set<BlobObject> => {
+    const isOld = ({ modifiedAt }: Pick<BucketBlobObject, 'modifiedAt'>): boolean => modifiedAt < orphanedBefore
+    const findKept = (among: readonly BucketBlobObject[]): Set<BucketBlobObject> => {
       const [isNeeded, { isComplete }] = [index.createReferenceCheck(), index]
       return new Set(
         among.filter(
@@ -65,12 +70,12 @@ export class BucketCleanup {
       )
     }
     const kept = findKept([...objects.values()])
-    const candidates = [...objects.values()].filter((object) => !kept.has(object) || isSpare(object))
+    const candidates = [...objects.values()].filter((object) => !kept.has(object) || isSpareBlobCopy(object))
     const names = await store.blobs.delete(candidates, async () => {
       index = (await indexCache.current()).index
       const needed = findKept(candidates)
       // Older replicas ignore announced deletions. Instead, they upload an old blob again before writing its record.
-      await each(candidates.filter(isOld), { concurrency: CONCURRENCY, signal }, async (object) => {
+      await forEachConcurrently(candidates.filter(isOld), { concurrency: CONCURRENCY, signal }, async (object) => {
         const stored = await store.waits.retryUntilOutageTimeout(() => store.bucket.stat(object.name))
         if (stored !== undefined && !isOld(stored)) needed.add(object)
       })
@@ -147,12 +152,12 @@ export class BucketCleanup {
       }
       const selectItem = (item: { name: string; digest: string }) =>
         item.name === name && Boolean(released.add(item.digest))
-      await forAddress(kinds, id).purge(id.version, { forget: false, selectItem })
+      await dispatchByItemKind(kinds, id).purge(id.version, { forget: false, selectItem })
     }
     for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
       const evictAll = () =>
-        each(items, { concurrency: CONCURRENCY, signal }, async (item) => {
-          await store.waits.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalid)
+        forEachConcurrently(items, { concurrency: CONCURRENCY, signal }, async (item) => {
+          await store.waits.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalidRecord)
           log.info({ item }, 'evicted an item from the bucket')
         })
       const versions = [...new Set(items.map((name) => name.split(' ', 2).join(' ')))]

@@ -1,14 +1,14 @@
 import { z } from 'zod'
-import { each } from '../../base/concurrency/each.ts'
+import { forEachConcurrently } from '../../base/concurrency/each.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
-import { ItemIndex, type ItemQuery } from '../cache/inventory/item-index.ts'
+import { CachedItemIndex, type CachedItemQuery } from '../cache/inventory/item-index.ts'
 import type { ListPage } from '../cache/list-page.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { type RecordState, skipInvalid } from '../store/bucket/signed-records.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { type BucketRecordState, skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import type { IndexedKind, RecordSummary, StoredKind, StoredRow } from './record-summary.ts'
+import type { BucketItemKind, BucketListingRow, BucketRecordKind, BucketRecordSummary } from './record-summary.ts'
 
 const CONCURRENT_READS = 16
 /** The saved index is only a cache by ETag, so a missing or outdated chunk just causes more reads. */
@@ -20,7 +20,7 @@ const MIN_UNSAVED = 200
 const ChunkSchema = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
 
 /** Every kind of record that references blobs. A blob that no such record references is deleted. */
-export type IndexedKinds = { readonly [K in StoredKind]: IndexedKind<K> }
+export type BucketRecordKinds = { readonly [K in BucketItemKind]: BucketRecordKind<K> }
 
 interface Entry {
   readonly etag: string
@@ -35,20 +35,20 @@ type IndexedItem = CachedItem & { readonly entry: Entry }
 /** An in-memory index of the records in the bucket, as of the last `update`. */
 export class BucketIndex {
   /** Packages and modules. */
-  readonly items = new ItemIndex()
+  readonly items = new CachedItemIndex()
   /** By name, unsorted. */
-  readonly repositories = new Map<string, StoredRow<'repository'>>()
+  readonly repositories = new Map<string, BucketListingRow<'repository'>>()
   /** How long the last `update` took to list the records, in milliseconds. */
   listingMs = 0
-  readonly #store: SharedStore
-  readonly #kinds: IndexedKinds
+  readonly #store: FleetStore
+  readonly #kinds: BucketRecordKinds
   /** By key, joined with NUL. */
   readonly #entries = new Map<string, Entry>()
   /** `otherBlobs` of the records that have any. */
   readonly #otherBlobs = new Map<string, readonly string[]>()
   #unsaved = 0
 
-  constructor(store: SharedStore, kinds: IndexedKinds) {
+  constructor(store: FleetStore, kinds: BucketRecordKinds) {
     this.#store = store
     this.#kinds = kinds
   }
@@ -64,11 +64,11 @@ export class BucketIndex {
     return (digest) => others.has(digest) || this.items.ownersOf(digest as Sha256).length > 0
   }
 
-  /** Like `ItemIndex.page`, but returns complete rows. */
-  page<K extends ItemKind>(query: ItemQuery & { kind: K }): ListPage<StoredRow<K>> {
+  /** Like `CachedItemIndex.page`, but returns complete rows. */
+  page<K extends ItemKind>(query: CachedItemQuery & { kind: K }): ListPage<BucketListingRow<K>> {
     const { items, next } = this.items.page(query)
     const rowsOf = ({ entry, name }: IndexedItem) => parseSummary(entry).rows.filter(({ item }) => item === name)
-    return { items: (items as IndexedItem[]).flatMap(rowsOf) as StoredRow<K>[], next }
+    return { items: (items as IndexedItem[]).flatMap(rowsOf) as BucketListingRow<K>[], next }
   }
 
   /** Lists the records, and reads those that have changed. Calls must not overlap. @throws MirrorError `BUCKET_*` */
@@ -86,7 +86,7 @@ export class BucketIndex {
     this.listingMs = performance.now() - startedAt
     // A listing may lack the newest records, so only a read shows that one is gone.
     const keys = [...changed, ...Array.from(gone, (name) => name.split('\0'))]
-    await each(keys, { concurrency: CONCURRENT_READS, signal }, async (key) => {
+    await forEachConcurrently(keys, { concurrency: CONCURRENT_READS, signal }, async (key) => {
       const before = this.#entries.get(key.join('\0'))
       const state = await records.inspect(key)
       if (this.#entries.get(key.join('\0')) === before) this.#apply(key, state)
@@ -99,12 +99,12 @@ export class BucketIndex {
   }
 
   /** Accepts records of any kind. The response to a write can arrive after a read has found a later state. */
-  applyIfNewer(key: RecordKey, state: RecordState): void {
+  applyIfNewer(key: RecordKey, state: BucketRecordState): void {
     if (state.generation > (this.#entries.get(key.join('\0'))?.generation ?? 0)) this.#apply(key, state)
   }
 
   /** `state` is undefined if the record was deleted. */
-  #apply(key: RecordKey, state: RecordState | undefined): void {
+  #apply(key: RecordKey, state: BucketRecordState | undefined): void {
     const kind = this.#kindOf(key)
     if (kind === undefined) return
     const summary = state && this.#kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
@@ -115,8 +115,8 @@ export class BucketIndex {
     this.#unsaved++
   }
 
-  #kindOf([directory]: RecordKey): StoredKind | undefined {
-    return (Object.keys(this.#kinds) as StoredKind[]).find((kind) => this.#kinds[kind].root === directory)
+  #kindOf([directory]: RecordKey): BucketItemKind | undefined {
+    return (Object.keys(this.#kinds) as BucketItemKind[]).find((kind) => this.#kinds[kind].root === directory)
   }
 
   #set(key: RecordKey, entry: Entry | undefined): void {
@@ -141,12 +141,12 @@ export class BucketIndex {
   async #load(): Promise<void> {
     const { records } = this.#store
     for (const { key } of await records.list(SAVED_INDEX_KEY)) {
-      for (const [recordKey, etag, text] of (await records.read(key, ChunkSchema).catch(skipInvalid)) ?? [])
+      for (const [recordKey, etag, text] of (await records.read(key, ChunkSchema).catch(skipInvalidRecord)) ?? [])
         this.#set(recordKey, { etag, text })
     }
   }
 
-  /** Sorted, because `ItemIndex` adds items fastest at its end. */
+  /** Sorted, because `CachedItemIndex` adds items fastest at its end. */
   async #save(): Promise<void> {
     const { records } = this.#store
     const names = [...this.#entries.keys()].sort()
@@ -164,7 +164,7 @@ export class BucketIndex {
   }
 }
 
-function parseSummary(entry: Entry | undefined): RecordSummary {
+function parseSummary(entry: Entry | undefined): BucketRecordSummary {
   return entry?.text === undefined ? { rows: [], otherBlobs: [] } : JSON.parse(entry.text)
 }
 

@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
-import { each } from '../../base/concurrency/each.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { forEachConcurrently } from '../../base/concurrency/each.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
 
 const CONCURRENT_READS = 16
 
@@ -11,13 +11,13 @@ const BundleReferenceSchema = z.object({ bundle: z.object({ digest: z.string() }
  * Deletes git bundles from the bucket. Bundles are replaced often, so it reads only the records of repositories, not
  * the whole index.
  */
-export class BundleRemoval {
-  readonly #store: SharedStore
+export class GitBundleRemover {
+  readonly #store: FleetStore
   readonly #shutdown: AbortSignal
   /** The bundle digest in each record, or an empty string. By record name and ETag. */
   readonly #referencedDigests = new LRUCache<string, string>({ max: 20_000 })
 
-  constructor(store: SharedStore, shutdown: AbortSignal) {
+  constructor(store: FleetStore, shutdown: AbortSignal) {
     this.#store = store
     this.#shutdown = shutdown
   }
@@ -39,7 +39,7 @@ export class BundleRemoval {
   async #findReferenced(): Promise<Set<string>> {
     const { records } = this.#store
     const referenced = new Set<string>()
-    await each(
+    await forEachConcurrently(
       records.scan(['git']),
       { concurrency: CONCURRENT_READS, signal: this.#shutdown },
       async ({ key, etag }) => {

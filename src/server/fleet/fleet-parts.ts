@@ -1,36 +1,36 @@
 import type { Log } from '../../base/log.ts'
-import type { Addresses, ItemAddress, ItemKind } from '../../terraform/protocol/item-address.ts'
+import type { AddressByItemKind, ItemAddress, ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
-import type { ItemRemoval } from '../cache/inventory/item-removal.ts'
-import type { MirrorObserver } from '../cache/observer.ts'
-import type { Sources } from '../mirror/upstreams.ts'
-import type { Part } from '../operations/kinds/kind.ts'
-import type { BlobHolds } from '../store/blob-holds.ts'
+import type { ItemRemover } from '../cache/inventory/item-removal.ts'
+import type { FetchObserver } from '../cache/observer.ts'
+import type { UpstreamAvailability } from '../mirror/upstreams.ts'
+import type { VersionAndPlatform } from '../operations/kinds/kind.ts'
+import type { BlobHoldTracker } from '../store/blob-holds.ts'
 import type { BlobStore } from '../store/blob-store.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import type { IndexedKind } from './record-summary.ts'
-import type { SharedPins } from './shared-pins.ts'
+import type { BucketRecordKind } from './record-summary.ts'
+import type { SharedPinStore } from './shared-pins.ts'
 
 export interface FleetParts {
-  readonly store: SharedStore
+  readonly store: FleetStore
   /** For a sealed origin, the bucket is the only source. */
-  readonly sources: Sources
+  readonly sources: UpstreamAvailability
   /** How long responses of origins stay fresh. Milliseconds. */
   readonly freshForMs: number
   readonly blobs: BlobStore
-  readonly holds: BlobHolds
+  readonly holds: BlobHoldTracker
   readonly pins: { isPinned(item: string): boolean }
   /** A replica keeps a pinned copy that was purged before the pin was known, and puts it back into the bucket. */
-  readonly sharedPins: Pick<SharedPins, 'isStillPinned' | 'readAll'>
+  readonly sharedPins: Pick<SharedPinStore, 'isStillPinned' | 'readAll'>
   /**
    * Takes an item name. An older replica can restore an unpublished version to the bucket, from its data directory or
    * an import.
    */
   readonly isUnpublished: (name: string) => Promise<boolean>
-  readonly removal: ItemRemoval
+  readonly removal: ItemRemover
   /**
    * Deletes a blob from the bucket in the background, unless a record needs it. Used when an upload finishes after a
    * purge.
@@ -39,12 +39,12 @@ export interface FleetParts {
   /** Call it when an item was cached. Runs `SharedVersionLists.cacheList` in the background. */
   readonly cacheVersionList: (item: ItemAddress) => void
   readonly metadata: MetadataCache
-  readonly observer: MirrorObserver
+  readonly observer: FetchObserver
   readonly shutdown: AbortSignal
   readonly log: Log
 }
 
-export interface VersionPurge {
+export interface VersionPurgeOptions {
   readonly forget: boolean
   /** With `forget`, replicas remove pinned copies too. */
   readonly overrulesPins?: boolean
@@ -56,26 +56,26 @@ export interface VersionPurge {
  * Operations on the versions of one provider or module in the bucket. `ReleaseBucketSync` describes `pull`, `exchange`,
  * `accept` and `purge`.
  */
-export interface SharedAddress {
+export interface SharedVersionOperations {
   /** The key prefix of the version records. */
   readonly key: RecordKey
   pull(version: Version): Promise<unknown>
   exchange(version: Version): Promise<unknown>
   accept<T>(version: Version, refresh: () => Promise<T>): Promise<T>
-  purge(version: Version, purge: VersionPurge): Promise<boolean>
+  purge(version: Version, purge: VersionPurgeOptions): Promise<boolean>
   /** Forgets the record of the address itself. Returns true if there was one. */
   forget?(): Promise<boolean>
   /** Makes sure that the bucket has a cached item. */
-  publish(part: Part): Promise<void>
+  publish(part: VersionAndPlatform): Promise<void>
   /** True if an operator has purged an item, and no replica has fetched it since. */
-  isPurged(part: Part): Promise<boolean>
+  isPurged(part: VersionAndPlatform): Promise<boolean>
 }
 
-export interface SharedKind<K extends ItemKind> extends IndexedKind<K> {
+export interface FleetItemKind<K extends ItemKind> extends BucketRecordKind<K> {
   /** The topic of its changes in the feed. */
   readonly topic: string
-  at(address: Addresses[K]): SharedAddress
+  at(address: AddressByItemKind[K]): SharedVersionOperations
 }
 
 /** The table of kinds in a fleet; `server/startup/fleet.ts` fills it. */
-export type SharedKinds = { readonly [K in ItemKind]: SharedKind<K> }
+export type FleetItemKinds = { readonly [K in ItemKind]: FleetItemKind<K> }

@@ -6,21 +6,26 @@ import {
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../terraform/protocol/repository-address.ts'
-import type { FetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
-import type { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
-import { notCached } from '../mirror/upstreams.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
-import type { IncomingBundle, ReleaseTags, UpdatedCopy, UpdateOptions } from '../upstream/repository-copies.ts'
-import { BundleRemoval } from './bundle-removal.ts'
-import { SharedBundles } from './shared-bundles.ts'
+import type { RepositoryFetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
+import type { RepositoryUpdater } from '../mirror/repositories/repository-updates.ts'
+import { notCachedError } from '../mirror/upstreams.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import type {
+  IncomingGitBundle,
+  ReleaseTagCommits,
+  RepositoryUpdateOptions,
+  RepositoryUpdateResult,
+} from '../upstream/repository-copies.ts'
+import { GitBundleRemover } from './bundle-removal.ts'
+import { SharedGitBundleStore } from './shared-bundles.ts'
 import {
-  type FleetSourceParts,
-  GIT_TOPIC,
-  hasAll,
+  EMPTY_REPOSITORY_RECORD,
+  type FleetRepositorySourceParts,
+  GIT_CHANGE_FEED_TOPIC,
+  hasAllReleaseTags,
   purgeSharedRepository,
-  type SharedRepository,
-  SharedTags,
-  UNKNOWN,
+  SharedGitTagStore,
+  type SharedRepositoryRecord,
 } from './shared-tags.ts'
 
 /** How long a list of repositories waits for the bucket when the bucket is optional. */
@@ -31,9 +36,9 @@ const MIN_BUNDLE_INTERVAL_MS = 10 * 60_000
 interface Update {
   readonly address: RepositoryAddress
   /** The bucket's record when the update began. */
-  readonly seen: SharedRepository
+  readonly seen: SharedRepositoryRecord
   readonly accepted?: string | undefined
-  readonly wanted?: UpdateOptions['wanted']
+  readonly wanted?: RepositoryUpdateOptions['wanted']
   readonly signal: AbortSignal
 }
 
@@ -41,31 +46,31 @@ interface Update {
  * Fetches git repositories for a replica. Each replica has its own copies, and the bucket has the frozen tags and a
  * bundle of each repository.
  */
-export class FleetSource implements RepositorySource {
-  readonly #parts: FleetSourceParts
-  readonly #shared: SharedTags
-  readonly #bundles: SharedBundles
-  readonly #bundleRemover: BundleRemoval
+export class FleetRepositorySource implements RepositorySource {
+  readonly #parts: FleetRepositorySourceParts
+  readonly #shared: SharedGitTagStore
+  readonly #bundles: SharedGitBundleStore
+  readonly #bundleRemover: GitBundleRemover
   readonly #listings = new SingleFlight<string[]>()
 
-  constructor(parts: FleetSourceParts) {
+  constructor(parts: FleetRepositorySourceParts) {
     this.#parts = parts
-    this.#shared = new SharedTags(parts)
-    this.#bundleRemover = new BundleRemoval(parts.store, parts.shutdown)
-    this.#bundles = new SharedBundles(parts, this.#shared, this.#bundleRemover)
+    this.#shared = new SharedGitTagStore(parts)
+    this.#bundleRemover = new GitBundleRemover(parts.store, parts.shutdown)
+    this.#bundles = new SharedGitBundleStore(parts, this.#shared, this.#bundleRemover)
   }
 
   /**
    * Notifies `updates` of operators' changes at any replica. Every update also reads the record, so no change is
    * missed.
    */
-  follow(updates: RepositoryUpdates): void {
+  follow(updates: RepositoryUpdater): void {
     const { store, space } = this.#parts
     const syncAll = async (): Promise<void> => {
-      for (const { address } of await space.list()) await updates.sync(address).catch(skipInvalid)
+      for (const { address } of await space.list()) await updates.sync(address).catch(skipInvalidRecord)
     }
     // In the background, because a running clone must not delay other changes.
-    store.changes.follow(GIT_TOPIC, {
+    store.changes.follow(GIT_CHANGE_FEED_TOPIC, {
       changed: async (name) =>
         store.waits.runInBackground(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
       changedAll: async () => store.waits.runInBackground('follow changes of git repositories', syncAll()),
@@ -87,7 +92,7 @@ export class FleetSource implements RepositorySource {
   }
 
   async isShared(address: RepositoryAddress): Promise<boolean> {
-    return (await this.#shared.read(address).catch(skipInvalid)) !== UNKNOWN
+    return (await this.#shared.read(address).catch(skipInvalidRecord)) !== EMPTY_REPOSITORY_RECORD
   }
 
   async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
@@ -106,7 +111,11 @@ export class FleetSource implements RepositorySource {
     await this.#importBundle({ address, seen: await this.#read(address, signal), signal })
   }
 
-  async fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy> {
+  async fetch(
+    address: RepositoryAddress,
+    request: RepositoryFetchRequest,
+    signal: AbortSignal,
+  ): Promise<RepositoryUpdateResult> {
     const { store, sources } = this.#parts
     const update = { ...request, address, seen: await this.#readForRequest(address, request, signal), signal }
     // The next bundle must keep the commits that were just pinned at another replica.
@@ -121,7 +130,11 @@ export class FleetSource implements RepositorySource {
     return updated
   }
 
-  async import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy> {
+  async import(
+    address: RepositoryAddress,
+    bundle: IncomingGitBundle,
+    signal: AbortSignal,
+  ): Promise<RepositoryUpdateResult> {
     const update = { address, seen: await this.#read(address, signal), signal }
     // The new bundle must also have what was imported at other replicas.
     await this.#importBundle(update)
@@ -136,7 +149,7 @@ export class FleetSource implements RepositorySource {
     return await this.#applyPurge(address, record)
   }
 
-  async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepository> {
+  async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepositoryRecord> {
     const seen = await this.#parts.store.waits.retryUntilOutageTimeout(() => this.#shared.read(address), signal)
     await this.#apply(address, seen)
     return seen
@@ -148,21 +161,23 @@ export class FleetSource implements RepositorySource {
    */
   async #readForRequest(
     address: RepositoryAddress,
-    request: FetchRequest,
+    request: RepositoryFetchRequest,
     signal: AbortSignal,
-  ): Promise<SharedRepository> {
+  ): Promise<SharedRepositoryRecord> {
     const { store, copies } = this.#parts
-    if (request.accepted !== undefined) return (await this.#read(address, signal).catch(skipInvalid)) ?? UNKNOWN
+    if (request.accepted !== undefined)
+      return (await this.#read(address, signal).catch(skipInvalidRecord)) ?? EMPTY_REPOSITORY_RECORD
     if (request.by === 'operator' || !(await copies.has(address))) return await this.#read(address, signal)
     const seen = await store.waits.retryWithin(() => this.#shared.read(address))
     await this.#apply(address, seen)
     return seen
   }
 
-  async #fetchOnline(update: Update): Promise<UpdatedCopy> {
+  async #fetchOnline(update: Update): Promise<RepositoryUpdateResult> {
     const { copies } = this.#parts
     const { address, signal } = update
-    const fetchFromOrigin = async (): Promise<UpdatedCopy> => await copies.update(address, await this.#options(update))
+    const fetchFromOrigin = async (): Promise<RepositoryUpdateResult> =>
+      await copies.update(address, await this.#options(update))
     const isRestored = !(await copies.has(address)) && (await this.#importBundle(update))
     const updated = await fetchFromOrigin().catch(async (error: unknown) => {
       if (!signal.aborted) await this.#importBundle(update)
@@ -174,11 +189,11 @@ export class FleetSource implements RepositorySource {
     return { ...updated, isChanged: updated.isChanged || isRestored }
   }
 
-  async #fetchSealed(update: Update): Promise<UpdatedCopy> {
+  async #fetchSealed(update: Update): Promise<RepositoryUpdateResult> {
     const { copies, tags } = this.#parts
     const { address } = update
     const isChanged = await this.#importBundle(update)
-    if (!(await copies.has(address))) throw notCached(formatRepositoryAddress(address))
+    if (!(await copies.has(address))) throw notCachedError(formatRepositoryAddress(address))
     const releases = await this.#freeze(update, await tags.read(address))
     return { isChanged, releases, moved: [], overruled: [], followed: [] }
   }
@@ -187,7 +202,7 @@ export class FleetSource implements RepositorySource {
     return await this.#bundles.importBundle(address, seen, await this.#options({ address, seen, signal }))
   }
 
-  async #options(update: Update): Promise<UpdateOptions> {
+  async #options(update: Update): Promise<RepositoryUpdateOptions> {
     const { address, seen, accepted, wanted, signal } = update
     return {
       releases: await this.#shared.merge(address, seen),
@@ -207,13 +222,13 @@ export class FleetSource implements RepositorySource {
   }
 
   /** Applies what other replicas have recorded. */
-  async #apply(address: RepositoryAddress, seen: SharedRepository): Promise<void> {
+  async #apply(address: RepositoryAddress, seen: SharedRepositoryRecord): Promise<void> {
     await this.#applyPurge(address, seen)
-    if (seen !== UNKNOWN) await this.#parts.renames.write(address, seen.renamedTo)
+    if (seen !== EMPTY_REPOSITORY_RECORD) await this.#parts.renames.write(address, seen.renamedTo)
   }
 
   /** Returns the freed bytes. A pinned copy stays, and goes back into the bucket. */
-  async #applyPurge(address: RepositoryAddress, seen: SharedRepository): Promise<number> {
+  async #applyPurge(address: RepositoryAddress, seen: SharedRepositoryRecord): Promise<number> {
     const { store, shutdown: signal } = this.#parts
     const result = await this.#shared.applyPurge(address, seen)
     if (result !== 'kept') return result
@@ -221,11 +236,13 @@ export class FleetSource implements RepositorySource {
     return 0
   }
 
-  async #freeze({ address, seen, accepted, signal }: Update, proposed: ReleaseTags): Promise<ReleaseTags> {
+  async #freeze({ address, seen, accepted, signal }: Update, proposed: ReleaseTagCommits): Promise<ReleaseTagCommits> {
     const { store, tags } = this.#parts
-    const add = (): Promise<SharedRepository> => this.#shared.add(address, proposed, { seen, accepted })
+    const add = (): Promise<SharedRepositoryRecord> => this.#shared.add(address, proposed, { seen, accepted })
     const record =
-      accepted === undefined && hasAll(seen, proposed) ? seen : await store.waits.retryUntilOutageTimeout(add, signal)
+      accepted === undefined && hasAllReleaseTags(seen, proposed)
+        ? seen
+        : await store.waits.retryUntilOutageTimeout(add, signal)
     const releases = new Map([...proposed, ...(await this.#shared.merge(address, record))])
     await tags.write(address, releases)
     return releases
@@ -238,6 +255,7 @@ export class FleetSource implements RepositorySource {
       () => this.#bundles.publish(address, { seen, maxAgeMs: 0, signal }),
       signal,
     )
-    if (isNew || accepted !== undefined) await changes.announce(GIT_TOPIC, [formatRepositoryAddress(address)])
+    if (isNew || accepted !== undefined)
+      await changes.announce(GIT_CHANGE_FEED_TOPIC, [formatRepositoryAddress(address)])
   }
 }

@@ -1,22 +1,22 @@
 import type { CachedRepository, FleetStatistics } from '../../admin-api/stock.ts'
-import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/until-aborted.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import type { Rows } from '../operations/kinds/kind.ts'
-import { pageOfRepositories, type RepositoryQuery } from '../operations/repositories/repository-stock.ts'
-import { TOP_ITEMS } from '../operations/statistics.ts'
-import { describeUse, type FleetPage, type StockQuery } from '../operations/stock.ts'
-import type { FleetContents } from '../operations/transfer/export.ts'
+import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import type { ListingRowByKind } from '../operations/kinds/kind.ts'
+import { paginateRepositories, type RepositoryListingFilter } from '../operations/repositories/repository-stock.ts'
+import { MOST_USED_ITEMS_LIMIT } from '../operations/statistics.ts'
+import { type CacheListingQuery, type FleetListingPage, getItemUsageAndPins } from '../operations/stock.ts'
+import type { FleetBucketContents } from '../operations/transfer/export.ts'
 import type { BucketIndex } from './bucket-index.ts'
 import type { FleetParts } from './fleet-parts.ts'
-import type { IndexCache } from './index-cache.ts'
-import type { SharedUsage } from './shared-usage.ts'
+import type { BucketIndexCache } from './index-cache.ts'
+import type { SharedUsageTracker } from './shared-usage.ts'
 
-export interface FleetStockParts extends Pick<FleetParts, 'isUnpublished'> {
-  readonly indexCache: IndexCache
-  readonly usage: SharedUsage
-  readonly pins: Pick<PinnedSets, 'setsOf'>
+export interface FleetInventoryParts extends Pick<FleetParts, 'isUnpublished'> {
+  readonly indexCache: BucketIndexCache
+  readonly usage: SharedUsageTracker
+  readonly pins: Pick<PinSetStore, 'setsOf'>
   readonly maxSize: number | undefined
 }
 
@@ -24,26 +24,37 @@ export interface FleetStockParts extends Pick<FleetParts, 'isUnpublished'> {
  * The items in the bucket, for listings, statistics and exports. Every method throws MirrorError `BUCKET_*`, or the
  * signal's abort reason.
  */
-export class FleetStock {
-  readonly #parts: FleetStockParts
+export class FleetInventory {
+  readonly #parts: FleetInventoryParts
 
-  constructor(parts: FleetStockParts) {
+  constructor(parts: FleetInventoryParts) {
     this.#parts = parts
   }
 
   /** Returns one page of the packages or modules in the bucket. */
-  async list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<FleetPage<Rows[K]>> {
+  async list<K extends ItemKind>(
+    kind: K,
+    query: CacheListingQuery,
+    signal: AbortSignal,
+  ): Promise<FleetListingPage<ListingRowByKind[K]>> {
     const { index, indexedAt } = await this.#recent(signal)
     const { items, next } = index.page({ ...query, kind })
-    const rows = items.map((row) => ({ ...row, ...describeUse(this.#parts, row.item) }))
-    return { items: rows as unknown as Rows[K][], next, indexedAt }
+    const rows = items.map((row) => ({ ...row, ...getItemUsageAndPins(this.#parts, row.item) }))
+    return { items: rows as unknown as ListingRowByKind[K][], next, indexedAt }
   }
 
   /** Returns one page of the git repositories in the bucket. */
-  async listRepositories(query: RepositoryQuery, signal: AbortSignal): Promise<FleetPage<CachedRepository>> {
+  async listRepositories(
+    query: RepositoryListingFilter,
+    signal: AbortSignal,
+  ): Promise<FleetListingPage<CachedRepository>> {
     const { index, indexedAt } = await this.#recent(signal)
-    const { items, next } = pageOfRepositories(listRepositoryCopies(index), query)
-    return { items: items.map(({ row }) => ({ ...row, ...describeUse(this.#parts, row.item) })), next, indexedAt }
+    const { items, next } = paginateRepositories(listRepositoryCopies(index), query)
+    return {
+      items: items.map(({ row }) => ({ ...row, ...getItemUsageAndPins(this.#parts, row.item) })),
+      next,
+      indexedAt,
+    }
   }
 
   async statistics(signal: AbortSignal): Promise<FleetStatistics> {
@@ -51,7 +62,7 @@ export class FleetStock {
     const { index, indexedAt } = await this.#recent(signal)
     const { items, repositories } = index
     const total = (kind: ItemKind) => ({ count: items.count(kind), bytes: items.bytes(kind) })
-    const top = usage.top(TOP_ITEMS, (name) => items.get(name) !== undefined || repositories.has(name))
+    const top = usage.top(MOST_USED_ITEMS_LIMIT, (name) => items.get(name) !== undefined || repositories.has(name))
     return {
       indexedAt,
       packages: total('provider'),
@@ -69,21 +80,21 @@ export class FleetStock {
   }
 
   /** For the catalog; as recent as the listings. */
-  async recentContents(signal: AbortSignal): Promise<FleetContents> {
+  async recentContents(signal: AbortSignal): Promise<FleetBucketContents> {
     const { index } = await this.#recent(signal)
     return { items: index.items.all(), copies: listRepositoryCopies(index) }
   }
 
   /** Unlike the listings, it is never out of date, and has no unpublished version. */
-  async contents(signal: AbortSignal): Promise<FleetContents> {
-    const { index } = await untilAborted(this.#parts.indexCache.current(), signal)
+  async contents(signal: AbortSignal): Promise<FleetBucketContents> {
+    const { index } = await awaitUnlessAborted(this.#parts.indexCache.current(), signal)
     const items = []
     for (const item of index.items.all()) if (!(await this.#parts.isUnpublished(item.name))) items.push(item)
     return { items, copies: listRepositoryCopies(index) }
   }
 
   async #recent(signal: AbortSignal) {
-    const { index, indexedAt } = await untilAborted(this.#parts.indexCache.recent(), signal)
+    const { index, indexedAt } = await awaitUnlessAborted(this.#parts.indexCache.recent(), signal)
     return { index, indexedAt: new Date(indexedAt).toISOString() }
   }
 }

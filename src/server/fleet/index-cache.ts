@@ -1,10 +1,10 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { BucketIndex, type IndexedKinds } from './bucket-index.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { BucketIndex, type BucketRecordKinds } from './bucket-index.ts'
 import type { FleetParts } from './fleet-parts.ts'
-import type { SharedUsage } from './shared-usage.ts'
+import type { SharedUsageTracker } from './shared-usage.ts'
 
 /** After a listing, the index stays in memory and up to date for this long. */
 const KEEP_MS = 24 * 3_600_000
@@ -14,25 +14,29 @@ const PAUSE_FACTOR = 20
 const FAST_LISTING_MS = 500
 
 /** The index of the bucket, and when its last update started, on the clock of the bucket. */
-export interface IndexView {
+export interface TimestampedBucketIndex {
   readonly index: BucketIndex
   readonly indexedAt: number
 }
 
 /** Decides when the index of the bucket is loaded, updated and dropped. It costs nothing until it is used. */
-export class IndexCache {
-  readonly #store: SharedStore
-  readonly #kinds: IndexedKinds
-  readonly #usage: SharedUsage
+export class BucketIndexCache {
+  readonly #store: FleetStore
+  readonly #kinds: BucketRecordKinds
+  readonly #usage: SharedUsageTracker
   readonly #shutdown: AbortSignal
-  readonly #serial = new SerialByKey()
-  readonly #background = new SingleFlight<IndexView>()
+  readonly #serial = new KeyedMutex()
+  readonly #background = new SingleFlight<TimestampedBucketIndex>()
   #index: BucketIndex | undefined
-  #view: IndexView | undefined
+  #view: TimestampedBucketIndex | undefined
   #triedAt = 0
   #keepUntil = 0
 
-  constructor({ store, shutdown }: Pick<FleetParts, 'store' | 'shutdown'>, kinds: IndexedKinds, usage: SharedUsage) {
+  constructor(
+    { store, shutdown }: Pick<FleetParts, 'store' | 'shutdown'>,
+    kinds: BucketRecordKinds,
+    usage: SharedUsageTracker,
+  ) {
     this.#store = store
     this.#kinds = kinds
     this.#usage = usage
@@ -41,7 +45,7 @@ export class IndexCache {
   }
 
   /** For exports and deletions: includes everything that was written before the call. @throws MirrorError `BUCKET_*` */
-  current(): Promise<IndexView> {
+  current(): Promise<TimestampedBucketIndex> {
     return this.#serial.run('update', async () => {
       const { bucket, waits } = this.#store
       this.#index ??= new BucketIndex(this.#store, this.#kinds)
@@ -58,7 +62,7 @@ export class IndexCache {
   }
 
   /** For listings. Only the first call waits for a large or unavailable bucket. @throws MirrorError `BUCKET_*` */
-  async recent(): Promise<IndexView> {
+  async recent(): Promise<TimestampedBucketIndex> {
     const { timing, waits } = this.#store
     const view = this.#view
     const update = () => this.#background.run('update', () => this.current()).done

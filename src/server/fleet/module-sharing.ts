@@ -1,19 +1,22 @@
 import { parseModuleAddressText } from '../../terraform/protocol/module-address.ts'
 import { ModuleRecord } from '../mirror/modules/module-record.ts'
-import { moduleRow } from '../operations/kinds/module/module-rows.ts'
-import type { FleetParts, SharedKind } from './fleet-parts.ts'
-import { type ModuleSync, modulesKey, SharedModule } from './module-sync.ts'
-import { NOTHING_STORED, type RecordSummary } from './record-summary.ts'
-import { SharedVersions } from './shared-versions.ts'
+import { toModuleListingRow } from '../operations/kinds/module/module-rows.ts'
+import type { FleetItemKind, FleetParts } from './fleet-parts.ts'
+import { type ModuleBucketSync, SharedModuleRecord, sharedModuleKeyPrefix } from './module-sync.ts'
+import { type BucketRecordSummary, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
+import { SharedVersionLists } from './shared-versions.ts'
 
 /** Modules in the bucket: one record for each version. */
-export function shareModules(sync: ModuleSync, { store }: Pick<FleetParts, 'store'>): SharedKind<'module'> {
+export function createFleetModuleKind(
+  sync: ModuleBucketSync,
+  { store }: Pick<FleetParts, 'store'>,
+): FleetItemKind<'module'> {
   return {
     topic: 'module',
     root: 'modules',
     summarize: summarizeModule,
     at: (address) => ({
-      key: modulesKey(address),
+      key: sharedModuleKeyPrefix(address),
       pull: (version) => sync.pull({ address, version }),
       exchange: (version) => sync.exchange({ address, version }),
       accept: (version, refresh) => sync.accept({ address, version }, refresh),
@@ -24,21 +27,21 @@ export function shareModules(sync: ModuleSync, { store }: Pick<FleetParts, 'stor
   }
 }
 
-function summarizeModule(content: unknown): RecordSummary<'module'> | undefined {
-  const shared = SharedModule.safeParse(content).data
+function summarizeModule(content: unknown): BucketRecordSummary<'module'> | undefined {
+  const shared = SharedModuleRecord.safeParse(content).data
   if (shared === undefined) return undefined
   const { record, purged } = shared
-  if (record === null || purged) return NOTHING_STORED
-  const row = moduleRow({ address: parseModuleAddressText(record.address), version: record.version }, record)
+  if (record === null || purged) return EMPTY_RECORD_SUMMARY
+  const row = toModuleListingRow({ address: parseModuleAddressText(record.address), version: record.version }, record)
   return { rows: [{ ...row, calls: null }], otherBlobs: record.earlier.map(({ digest }) => digest) }
 }
 
-export function moduleVersions(parts: FleetParts) {
-  return new SharedVersions(parts, {
-    keyOf: modulesKey,
+export function createSharedModuleVersionLists(parts: FleetParts) {
+  return new SharedVersionLists(parts, {
+    keyOf: sharedModuleKeyPrefix,
     schema: ModuleRecord.pick({ version: true, tieOrder: true }),
     async describe(key) {
-      const shared = await parts.store.records.read(key, SharedModule)
+      const shared = await parts.store.records.read(key, SharedModuleRecord)
       if (!shared?.record || shared.purged) return undefined
       const { version, tieOrder } = shared.record
       return { version, ...(tieOrder && { tieOrder }) }

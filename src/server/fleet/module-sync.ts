@@ -1,57 +1,57 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../cache/item-name.ts'
-import type { CachedModules } from '../mirror/modules/cached-modules.ts'
-import { isChanged } from '../mirror/modules/module-change.ts'
-import type { ModuleOffer } from '../mirror/modules/module-fleet.ts'
-import { ModuleRecord, statesOf } from '../mirror/modules/module-record.ts'
-import type { ChangeFollower } from '../store/bucket/change-feed.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { ModuleStore } from '../mirror/modules/cached-modules.ts'
+import { hasFrozenModuleChanged } from '../mirror/modules/module-change.ts'
+import type { ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
+import { listModuleArchiveStates, ModuleRecord } from '../mirror/modules/module-record.ts'
+import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import type { FleetParts, VersionPurge } from './fleet-parts.ts'
-import { assertRequestedSincePurge, PurgedAt, SeenPurges } from './purged-at.ts'
+import type { FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
+import { assertRequestedSincePurge, PurgedAtSchema, PurgeTracker } from './purged-at.ts'
 
 /** A module version in the bucket. It is written after its archive. */
-export const SharedModule = z.object({
+export const SharedModuleRecord = z.object({
   /** Null once an operator has made the fleet forget the version. */
   record: ModuleRecord.nullable(),
   /** Replicas must remove the archive. If it is fetched again, it must have the same files. */
   purged: z.boolean(),
   /** True once an operator has replaced or forgotten this version. Replicas then discard differing copies. */
   overrules: z.boolean(),
-  purgedAt: PurgedAt,
+  purgedAt: PurgedAtSchema,
 })
-export type SharedModule = z.infer<typeof SharedModule>
+export type SharedModuleRecord = z.infer<typeof SharedModuleRecord>
 
-const FORGOTTEN_MODULE: SharedModule = { record: null, purged: true, overrules: true }
+const FORGOTTEN_MODULE: SharedModuleRecord = { record: null, purged: true, overrules: true }
 
-export interface ModuleSyncParts extends FleetParts {
-  readonly moduleStore: CachedModules
+export interface ModuleBucketSyncParts extends FleetParts {
+  readonly moduleStore: ModuleStore
 }
 
 /**
  * Synchronizes this replica's modules with the bucket, so that all replicas serve the same digest. Every method makes
  * one attempt, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
  */
-export class ModuleSync implements ChangeFollower {
-  readonly #parts: ModuleSyncParts
+export class ModuleBucketSync implements ChangeFeedFollower {
+  readonly #parts: ModuleBucketSyncParts
   /** So that an older state of a record is never applied after a newer one. */
-  readonly #serial = new SerialByKey()
-  readonly #purges = new SeenPurges()
+  readonly #serial = new KeyedMutex()
+  readonly #purges = new PurgeTracker()
 
-  constructor(parts: ModuleSyncParts) {
+  constructor(parts: ModuleBucketSyncParts) {
     this.#parts = parts
     parts.store.changes.follow('module', this)
   }
 
   /** Reads the bucket's record, without changing anything. An unpublished version counts as forgotten. */
-  async read(id: ModuleId): Promise<SharedModule | undefined> {
+  async read(id: ModuleId): Promise<SharedModuleRecord | undefined> {
     const { store, isUnpublished } = this.#parts
-    const shared = await store.records.read(keyOf(id), SharedModule)
+    const shared = await store.records.read(keyOf(id), SharedModuleRecord)
     const isGone = shared && (shared.record === null || (await isUnpublished(formatModuleName(id))))
     return isGone ? { ...shared, ...FORGOTTEN_MODULE } : shared
   }
@@ -75,10 +75,14 @@ export class ModuleSync implements ChangeFollower {
    * Offers a fetched module to the fleet, and returns the record to serve. `requestedAt` is the `performance.now()` of
    * the first attempt.
    */
-  record(id: ModuleId, { record, before, assertWanted }: ModuleOffer, requestedAt: number): Promise<ModuleRecord> {
+  record(
+    id: ModuleId,
+    { record, before, assertWanted }: ProposedModuleRecord,
+    requestedAt: number,
+  ): Promise<ModuleRecord> {
     const { store, releaseBlob } = this.#parts
     const name = formatModuleName(id)
-    const change = async (current: SharedModule | undefined) => {
+    const change = async (current: SharedModuleRecord | undefined) => {
       assertRequestedSincePurge(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
       if (current?.record === null) await this.#applySharedRecord(id, current)
       assertWanted()
@@ -86,7 +90,7 @@ export class ModuleSync implements ChangeFollower {
     }
     return this.#runSerially(id, async () => {
       await store.blobs.upload(record.state.digest, { renew: true })
-      const shared = await store.records.update(keyOf(id), SharedModule, change).catch((error: unknown) => {
+      const shared = await store.records.update(keyOf(id), SharedModuleRecord, change).catch((error: unknown) => {
         if (isMirrorError(error) && error.is('ITEM_PURGED')) releaseBlob(record.state.digest)
         throw error
       })
@@ -107,14 +111,14 @@ export class ModuleSync implements ChangeFollower {
   exchange(id: ModuleId): Promise<void> {
     const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
-      const offer = async (current: SharedModule | undefined) => {
+      const offer = async (current: SharedModuleRecord | undefined) => {
         if (current === undefined) return await this.#uploadLocalCopy(id)
         if (!current.purged || !current.record || !(await this.#parts.sharedPins.isStillPinned(formatModuleName(id))))
           return undefined
         const own = (await this.#uploadLocalCopy(id))?.record
         return own ? nextSharedRecord(current, own, undefined) : undefined
       }
-      const shared = await store.records.update(keyOf(id), SharedModule, offer)
+      const shared = await store.records.update(keyOf(id), SharedModuleRecord, offer)
       const own = shared && (await this.#applySharedRecord(id, shared)) && (await moduleStore.find(id))
       if (own) await this.#ensureStored(id, own)
     })
@@ -127,12 +131,14 @@ export class ModuleSync implements ChangeFollower {
       this.#runSerially(id, async () => {
         const own = await this.#uploadLocalCopy(id)
         // Do not restore a version that was forgotten or unpublished meanwhile.
-        const change = (current?: SharedModule) =>
+        const change = (current?: SharedModuleRecord) =>
           own && current?.record !== null ? { ...own, overrules: true } : undefined
-        await waits.retryUntilOutageTimeout(() => records.update(keyOf(id), SharedModule, change, { repair: true }))
+        await waits.retryUntilOutageTimeout(() =>
+          records.update(keyOf(id), SharedModuleRecord, change, { repair: true }),
+        )
         if (own?.record) await this.#ensureStored(id, own.record)
       })
-    await this.pull(id).catch((error: unknown) => skipInvalid(error) ?? overrule())
+    await this.pull(id).catch((error: unknown) => skipInvalidRecord(error) ?? overrule())
     const result = await refresh()
     await overrule()
     return result
@@ -142,22 +148,22 @@ export class ModuleSync implements ChangeFollower {
    * Purges a version from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  purge(id: ModuleId, { forget, overrulesPins, selectItem }: VersionPurge): Promise<boolean> {
+  purge(id: ModuleId, { forget, overrulesPins, selectItem }: VersionPurgeOptions): Promise<boolean> {
     const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
       const own = (await moduleStore.find(id)) ?? null
       if (own === null && !overrulesPins && (await store.records.etag(keyOf(id))) === undefined) return false
-      const change = (current: SharedModule | undefined) => {
+      const change = (current: SharedModuleRecord | undefined) => {
         // In every Terramirror release, a pin protects a copy from `purged`, but not from `overrules`.
         if (overrulesPins) return { ...FORGOTTEN_MODULE, purged: false, purgedAt: store.bucket.now() }
         if (current?.record === null) return undefined
         const shared = current ?? { record: own, purged: false, overrules: false }
-        const states = shared.purged ? [] : statesOf(shared.record ?? undefined)
+        const states = shared.purged ? [] : listModuleArchiveStates(shared.record ?? undefined)
         if (!states.every((state) => selectItem({ name: formatModuleName(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
         return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
       }
-      const shared = await store.records.update(keyOf(id), SharedModule, change, { repair: forget })
+      const shared = await store.records.update(keyOf(id), SharedModuleRecord, change, { repair: forget })
       if (shared !== undefined) await this.#applySharedRecord(id, shared)
       return true
     })
@@ -173,7 +179,7 @@ export class ModuleSync implements ChangeFollower {
     const { moduleStore } = this.#parts
     for await (const address of moduleStore.modules()) {
       for (const version of await moduleStore.cachedVersions(address))
-        await this.exchange({ address, version }).catch(skipInvalid)
+        await this.exchange({ address, version }).catch(skipInvalidRecord)
     }
   }
 
@@ -182,7 +188,7 @@ export class ModuleSync implements ChangeFollower {
   }
 
   /** Uploads this replica's archive, and returns a bucket record for it. */
-  async #uploadLocalCopy(id: ModuleId): Promise<SharedModule | undefined> {
+  async #uploadLocalCopy(id: ModuleId): Promise<SharedModuleRecord | undefined> {
     const { store, moduleStore } = this.#parts
     const record = await moduleStore.find(id)
     return record && (await store.blobs.upload(record.state.digest, { renew: true })) !== 'lost'
@@ -200,7 +206,7 @@ export class ModuleSync implements ChangeFollower {
 
   async #cacheLocally(id: ModuleId, record: ModuleRecord, earlierDigest?: Sha256): Promise<ModuleRecord | undefined> {
     const { store, moduleStore, holds, cacheVersionList } = this.#parts
-    const digests = statesOf(record).map(({ digest }) => digest)
+    const digests = listModuleArchiveStates(record).map(({ digest }) => digest)
     await using held = new AsyncDisposableStack()
     for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined
@@ -212,7 +218,10 @@ export class ModuleSync implements ChangeFollower {
   }
 
   /** Discards a copy that the fleet has purged or replaced. False if this replica keeps conflicting files. */
-  async #applySharedRecord(id: ModuleId, { record, purged, overrules, purgedAt }: SharedModule): Promise<boolean> {
+  async #applySharedRecord(
+    id: ModuleId,
+    { record, purged, overrules, purgedAt }: SharedModuleRecord,
+  ): Promise<boolean> {
     const { moduleStore, removal, observer, log } = this.#parts
     const name = formatModuleName(id)
     const item = { kind: 'module', ...id } as const
@@ -222,7 +231,7 @@ export class ModuleSync implements ChangeFollower {
     const own = await moduleStore.findIncludingRemoved(id)
     if (own === undefined) return true
     if (purged && (await removal.removeVersion(item, 'purged', { forget: false })).pinned.length > 0) return true
-    if (record !== null && !isChanged(own.state, record.state)) {
+    if (record !== null && !hasFrozenModuleChanged(own.state, record.state)) {
       // A branch has moved, or the same files were packed differently.
       if (!purged && own.state.digest !== record.state.digest) await this.#cacheLocally(id, record)
       return true
@@ -246,23 +255,23 @@ export class ModuleSync implements ChangeFollower {
  * its fetch started from.
  */
 function nextSharedRecord(
-  current: SharedModule | undefined,
+  current: SharedModuleRecord | undefined,
   record: ModuleRecord,
   before: ModuleRecord | undefined,
-): SharedModule | undefined {
+): SharedModuleRecord | undefined {
   if (!current?.record) return { record, purged: false, overrules: current?.overrules ?? false }
   const { state } = current.record
   if (state.digest !== before?.state.digest && !(current.purged && state.digest === record.state.digest))
     return undefined
   // Changed files get this far only if an operator accepted them.
-  return { record, purged: false, overrules: current.overrules || isChanged(state, record.state) }
+  return { record, purged: false, overrules: current.overrules || hasFrozenModuleChanged(state, record.state) }
 }
 
 /** The key prefix of a module's versions in the bucket. */
-export function modulesKey({ hostname, namespace, name, targetSystem }: ModuleAddress): RecordKey {
+export function sharedModuleKeyPrefix({ hostname, namespace, name, targetSystem }: ModuleAddress): RecordKey {
   return ['modules', hostname, namespace, name, targetSystem]
 }
 
 function keyOf({ address, version }: ModuleId): RecordKey {
-  return [...modulesKey(address), version]
+  return [...sharedModuleKeyPrefix(address), version]
 }

@@ -1,27 +1,27 @@
 import { redactUrl } from '../../base/redaction.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { StoredVersionEntry } from '../mirror/providers/provider-lists.ts'
-import { packageRow } from '../operations/kinds/provider/package-rows.ts'
-import type { FleetParts, SharedKind } from './fleet-parts.ts'
-import { NOTHING_STORED, type RecordSummary } from './record-summary.ts'
-import type { ReleaseSync } from './release-sync.ts'
-import type { SharedArchives } from './shared-archives.ts'
-import { releasesKey, SharedRelease, storedPlatforms } from './shared-release.ts'
-import type { SharedTrust } from './shared-trust.ts'
-import { SharedVersions } from './shared-versions.ts'
+import { storedVersionEntrySchema } from '../mirror/providers/provider-lists.ts'
+import { toPackageListingRow } from '../operations/kinds/provider/package-rows.ts'
+import type { FleetItemKind, FleetParts } from './fleet-parts.ts'
+import { type BucketRecordSummary, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
+import type { ReleaseBucketSync } from './release-sync.ts'
+import type { ArchiveReplicator } from './shared-archives.ts'
+import { getPlatformsInBucket, SharedReleaseRecord, sharedReleaseKeyPrefix } from './shared-release.ts'
+import type { SharedProviderTrust } from './shared-trust.ts'
+import { SharedVersionLists } from './shared-versions.ts'
 
 /** Providers in the bucket: one record for each release. */
-export function shareProviders(
-  sync: ReleaseSync,
-  { archives, trust }: { archives: SharedArchives; trust: SharedTrust },
-): SharedKind<'provider'> {
+export function createFleetProviderKind(
+  sync: ReleaseBucketSync,
+  { archives, trust }: { archives: ArchiveReplicator; trust: SharedProviderTrust },
+): FleetItemKind<'provider'> {
   return {
     topic: 'release',
     root: 'releases',
     summarize: summarizeRelease,
     at: (address) => ({
-      key: releasesKey(address),
+      key: sharedReleaseKeyPrefix(address),
       pull: (version) => sync.pull({ address, version }),
       exchange: (version) => sync.exchange({ address, version }),
       accept: (version, refresh) => sync.accept({ address, version }, refresh),
@@ -37,31 +37,31 @@ export function shareProviders(
 function summarizeRelease(
   content: unknown,
   { writtenAt }: { writtenAt: number },
-): RecordSummary<'provider'> | undefined {
-  const shared = SharedRelease.safeParse(content).data
+): BucketRecordSummary<'provider'> | undefined {
+  const shared = SharedReleaseRecord.safeParse(content).data
   if (shared === undefined) return undefined
   const { release, archives } = shared
-  if (release === null) return NOTHING_STORED
+  if (release === null) return EMPTY_RECORD_SUMMARY
   const id = { address: parseProviderAddressText(release.address), version: release.version }
-  const summary: RecordSummary<'provider'> = { rows: [], otherBlobs: [] }
+  const summary: BucketRecordSummary<'provider'> = { rows: [], otherBlobs: [] }
   for (const [platform, { state, size, storedAt = writtenAt }] of Object.entries(archives)) {
     const published = release.platforms[platform]
     if (published === undefined || state === 'purged') continue
     const cachedAt = new Date(storedAt).toISOString()
     const archive = { ...published, size, cachedAt, archiveUrl: redactUrl(published.archiveUrl) }
     if (state === 'fetched') summary.otherBlobs.push(published.digest)
-    else summary.rows.push(packageRow({ ...id, platform: parsePlatform(platform) }, archive, release))
+    else summary.rows.push(toPackageListingRow({ ...id, platform: parsePlatform(platform) }, archive, release))
   }
   return summary
 }
 
-export function providerVersions(parts: FleetParts) {
-  return new SharedVersions(parts, {
-    keyOf: releasesKey,
-    schema: StoredVersionEntry,
+export function createSharedProviderVersionLists(parts: FleetParts) {
+  return new SharedVersionLists(parts, {
+    keyOf: sharedReleaseKeyPrefix,
+    schema: storedVersionEntrySchema,
     async describe(key) {
-      const shared = await parts.store.records.read(key, SharedRelease)
-      const names = shared === undefined ? [] : storedPlatforms(shared)
+      const shared = await parts.store.records.read(key, SharedReleaseRecord)
+      const names = shared === undefined ? [] : getPlatformsInBucket(shared)
       if (!shared?.release || names.length === 0) return undefined
       const { version, platforms } = shared.release
       return { version, protocols: Object.values(platforms)[0]?.protocols ?? [], platforms: names.map(parsePlatform) }

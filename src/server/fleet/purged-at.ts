@@ -1,13 +1,13 @@
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
-import { purgedMeanwhile } from '../mirror/upstreams.ts'
+import { purgedDuringFetchError } from '../mirror/upstreams.ts'
 import type { Bucket } from '../store/bucket/bucket.ts'
 
 /** Replicas know the clock of the bucket only to a second. */
 const CLOCK_ERROR_MS = 1_000
 
 /** When a record was last purged, on the clock of the bucket. Older replicas neither write nor keep it. */
-export const PurgedAt = z.number().optional()
+export const PurgedAtSchema = z.number().optional()
 
 /**
  * A fetch outlives its clients, and can wait a minute for the bucket. It must not restore an item that an operator
@@ -19,11 +19,11 @@ export function assertRequestedSincePurge(
   { purgedAt = 0, requestedAt }: { purgedAt: number | undefined; requestedAt: number },
   bucket: Pick<Bucket, 'now'>,
 ): void {
-  if (bucket.now() - purgedAt + CLOCK_ERROR_MS < performance.now() - requestedAt) throw purgedMeanwhile(item)
+  if (bucket.now() - purgedAt + CLOCK_ERROR_MS < performance.now() - requestedAt) throw purgedDuringFetchError(item)
 }
 
 /** Distinguishes copies that a replica fetched before a version was forgotten from copies fetched afterward. */
-export class SeenPurges {
+export class PurgeTracker {
   readonly #seen = new LRUCache<string, number>({ max: 1_000 })
 
   /** True once for each purge. */

@@ -1,56 +1,59 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../terraform/protocol/versions/version.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../cache/item-name.ts'
-import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
-import type { CachedVersion } from '../mirror/providers/provider-records.ts'
-import { releaseChanged } from '../mirror/providers/release-growth.ts'
-import { evidenceOf, packageItem } from '../mirror/providers/release-record.ts'
-import type { Releases } from '../mirror/providers/releases.ts'
-import type { ChangeFollower } from '../store/bucket/change-feed.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
-import type { FleetParts, VersionPurge } from './fleet-parts.ts'
-import { assertRequestedSincePurge, SeenPurges } from './purged-at.ts'
+import type { ProviderStore } from '../mirror/providers/cached-providers.ts'
+import type { ProviderVersionRecords } from '../mirror/providers/provider-records.ts'
+import { releaseChangedError } from '../mirror/providers/release-growth.ts'
+import { getVerificationFileDigests, toCachedPackageItem } from '../mirror/providers/release-record.ts'
+import type { ReleaseCache } from '../mirror/providers/releases.ts'
+import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import type { FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
+import { assertRequestedSincePurge, PurgeTracker } from './purged-at.ts'
 import {
-  FORGOTTEN_RELEASE,
-  findConflict,
-  growShared,
-  isOverruled,
-  isPurged,
-  planAdoption,
-  SharedRelease,
+  FORGOTTEN_RELEASE_RECORD,
+  findDigestConflict,
+  getPlatformsInBucket,
+  isOverruledByOperator,
+  isPackagePurged,
+  mergeSharedRelease,
+  planReleaseAdoption,
+  SharedReleaseRecord,
   sharedReleaseKey,
-  storedPlatforms,
 } from './shared-release.ts'
-import type { SharedTrust } from './shared-trust.ts'
+import type { SharedProviderTrust } from './shared-trust.ts'
 
-export interface ReleaseSyncParts extends FleetParts {
-  readonly providerStore: CachedProviders
-  readonly trust: SharedTrust
+export interface ReleaseBucketSyncParts extends FleetParts {
+  readonly providerStore: ProviderStore
+  readonly trust: SharedProviderTrust
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
   /** A function, because `ReleaseCache` in turn depends on the fleet. */
-  readonly releases: () => Pick<Releases, 'adopt'>
+  readonly releases: () => Pick<ReleaseCache, 'adopt'>
 }
 
-type Change = (shared: SharedRelease | undefined, cached: CachedVersion) => Promise<SharedRelease | undefined>
+type Change = (
+  shared: SharedReleaseRecord | undefined,
+  cached: ProviderVersionRecords,
+) => Promise<SharedReleaseRecord | undefined>
 
 /**
  * Synchronizes this replica's releases with the bucket. The first replica with a verified archive creates the record,
  * and the others adopt it. Every method makes one attempt, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
  */
-export class ReleaseSync implements ChangeFollower {
-  readonly #parts: ReleaseSyncParts
+export class ReleaseBucketSync implements ChangeFeedFollower {
+  readonly #parts: ReleaseBucketSyncParts
   /** So that an older state of a record is never applied after a newer one. */
-  readonly #serial = new SerialByKey()
-  readonly #purges = new SeenPurges()
+  readonly #serial = new KeyedMutex()
+  readonly #purges = new PurgeTracker()
   readonly #stored = new LRUCache<string, readonly string[]>({ max: 5_000 })
 
-  constructor(parts: ReleaseSyncParts) {
+  constructor(parts: ReleaseBucketSyncParts) {
     this.#parts = parts
     parts.store.changes.follow('release', this)
   }
@@ -62,8 +65,8 @@ export class ReleaseSync implements ChangeFollower {
 
   /** True if an operator has purged a package, and no replica has fetched it since. */
   async isPurged(id: PackageId): Promise<boolean> {
-    const shared = await this.#parts.store.records.read(sharedReleaseKey(id), SharedRelease)
-    return isPurged(shared, id)
+    const shared = await this.#parts.store.records.read(sharedReleaseKey(id), SharedReleaseRecord)
+    return isPackagePurged(shared, id)
   }
 
   /** Applies the bucket's record to this replica. Returns true if the bucket has the release. */
@@ -74,7 +77,7 @@ export class ReleaseSync implements ChangeFollower {
   }
 
   /** Adds this replica's frozen release to the bucket's record, then applies and returns that record. */
-  exchange(id: ReleaseId): Promise<SharedRelease | undefined> {
+  exchange(id: ReleaseId): Promise<SharedReleaseRecord | undefined> {
     return this.#update(id, async (shared, cached) => {
       if (cached.frozen === undefined) return undefined
       const restored = shared && (await this.#restorePinned(id, shared, cached))
@@ -97,7 +100,7 @@ export class ReleaseSync implements ChangeFollower {
     const { trust, blobs, store } = this.#parts
     const platform = formatPlatform(id.platform)
     await this.#update(id, async (shared, cached) => {
-      const purgedAt = isPurged(shared, id) ? shared?.purgedAt : undefined
+      const purgedAt = isPackagePurged(shared, id) ? shared?.purgedAt : undefined
       assertRequestedSincePurge(formatPackageName(id), { purgedAt, requestedAt }, store.bucket)
       if (cached.release?.platforms[platform]?.digest !== digest) return undefined
       if (!shared?.release && cached.frozen === undefined) await trust.assertAcceptable(id.address, cached.release)
@@ -119,7 +122,7 @@ export class ReleaseSync implements ChangeFollower {
       const stored = { ...archive, state: 'stored', storedAt: this.#parts.store.bucket.now() } as const
       return { ...shared, archives: { ...shared.archives, [platform]: stored } }
     })
-    return after?.release?.platforms[platform]?.digest === digest && !isPurged(after, id)
+    return after?.release?.platforms[platform]?.digest === digest && !isPackagePurged(after, id)
   }
 
   /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
@@ -127,13 +130,13 @@ export class ReleaseSync implements ChangeFollower {
     const { store, providerStore } = this.#parts
     const key = sharedReleaseKey(id)
     return this.#serial.run(formatReleaseName(id), async () => {
-      const before = await store.records.read(key, SharedRelease).catch(skipInvalid)
+      const before = await store.records.read(key, SharedReleaseRecord).catch(skipInvalidRecord)
       await this.#apply(id, before)
       const result = await refresh()
       const cached = await providerStore.find(id)
       if (cached.frozen === undefined && (await store.records.etag(key)) === undefined) return result
       const own = await this.#toSharedRecord(cached)
-      const replace = (shared: SharedRelease | undefined): SharedRelease | undefined => {
+      const replace = (shared: SharedReleaseRecord | undefined): SharedReleaseRecord | undefined => {
         // The version was forgotten or unpublished meanwhile.
         if (shared?.release === null && !isDeepStrictEqual(shared, before)) return undefined
         const unchanged = Object.entries(shared?.archives ?? {}).filter(
@@ -144,7 +147,7 @@ export class ReleaseSync implements ChangeFollower {
       await this.#apply(
         id,
         await store.waits.retryUntilOutageTimeout(() =>
-          store.records.update(key, SharedRelease, replace, { repair: true }),
+          store.records.update(key, SharedReleaseRecord, replace, { repair: true }),
         ),
       )
       return result
@@ -155,12 +158,12 @@ export class ReleaseSync implements ChangeFollower {
    * Purges archives from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  async purge(id: ReleaseId, { forget, overrulesPins, selectItem }: VersionPurge): Promise<boolean> {
+  async purge(id: ReleaseId, { forget, overrulesPins, selectItem }: VersionPurgeOptions): Promise<boolean> {
     const { store, providerStore } = this.#parts
     const isKnown = (await store.records.etag(sharedReleaseKey(id))) ?? (await providerStore.find(id)).frozen
     if (!isKnown && !overrulesPins) return false
     const change: Change = async (current, cached) => {
-      if (overrulesPins) return { ...FORGOTTEN_RELEASE, overrulesPins, purgedAt: store.bucket.now() }
+      if (overrulesPins) return { ...FORGOTTEN_RELEASE_RECORD, overrulesPins, purgedAt: store.bucket.now() }
       if (current?.release === null) return undefined
       const shared = current ?? (await this.#toSharedRecord(cached))
       const archives = { ...shared.archives }
@@ -172,7 +175,10 @@ export class ReleaseSync implements ChangeFollower {
       }
       const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
       const purgedAt = isDeepStrictEqual(archives, shared.archives) ? shared.purgedAt : store.bucket.now()
-      return { ...(forget && isEmpty ? FORGOTTEN_RELEASE : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
+      return {
+        ...(forget && isEmpty ? FORGOTTEN_RELEASE_RECORD : { ...shared, archives }),
+        ...(purgedAt && { purgedAt }),
+      }
     }
     await this.#update(id, change, { repair: forget })
     return true
@@ -188,19 +194,20 @@ export class ReleaseSync implements ChangeFollower {
   async changedAll(): Promise<void> {
     const { records } = this.#parts.providerStore
     for await (const address of records.providers()) {
-      for (const version of await records.versions(address)) await this.repair({ address, version }).catch(skipInvalid)
+      for (const version of await records.versions(address))
+        await this.repair({ address, version }).catch(skipInvalidRecord)
     }
   }
 
-  #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedRelease | undefined> {
+  #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedReleaseRecord | undefined> {
     const { store, providerStore } = this.#parts
     return this.#serial.run(formatReleaseName(id), async () => {
-      const next = async (current: SharedRelease | undefined) => {
+      const next = async (current: SharedReleaseRecord | undefined) => {
         // A copy that was fetched before the version was forgotten must not go back into the bucket.
         if (current?.release === null) await this.#apply(id, current)
         return await change(current, await providerStore.find(id))
       }
-      const shared = await store.records.update(sharedReleaseKey(id), SharedRelease, next, options)
+      const shared = await store.records.update(sharedReleaseKey(id), SharedReleaseRecord, next, options)
       await this.#apply(id, shared)
       return shared
     })
@@ -209,9 +216,9 @@ export class ReleaseSync implements ChangeFollower {
   /** Undoes the record's purge of archives that are pinned and cached here. Undefined if there are none. */
   async #restorePinned(
     id: ReleaseId,
-    shared: SharedRelease,
-    cached: CachedVersion,
-  ): Promise<SharedRelease | undefined> {
+    shared: SharedReleaseRecord,
+    cached: ProviderVersionRecords,
+  ): Promise<SharedReleaseRecord | undefined> {
     const archives = { ...shared.archives }
     for (const [platform, { digest, size }] of cached.archives) {
       if (archives[platform]?.state !== 'purged' || shared.release?.platforms[platform]?.digest !== digest) continue
@@ -224,20 +231,21 @@ export class ReleaseSync implements ChangeFollower {
   /** Merges this replica's release into the record. Undefined if it adds nothing or conflicts. */
   async #mergeLocalRelease(
     id: ReleaseId,
-    shared: SharedRelease | undefined,
-    cached: CachedVersion,
-  ): Promise<SharedRelease | undefined> {
+    shared: SharedReleaseRecord | undefined,
+    cached: ProviderVersionRecords,
+  ): Promise<SharedReleaseRecord | undefined> {
     if (cached.release === undefined) return undefined
-    if (shared !== undefined && (isOverruled(cached, shared) || findConflict(cached, shared))) return undefined
+    if (shared !== undefined && (isOverruledByOperator(cached, shared) || findDigestConflict(cached, shared)))
+      return undefined
     if (!shared?.release) await this.#parts.trust.push(id.address, cached.release)
     const own = await this.#toSharedRecord(cached)
-    return shared === undefined ? own : growShared(shared, own)
+    return shared === undefined ? own : mergeSharedRelease(shared, own)
   }
 
-  async #toSharedRecord({ release, archives }: CachedVersion): Promise<SharedRelease> {
-    const own: SharedRelease = { release: release ?? null, evidence: {}, archives: {}, overrules: false }
+  async #toSharedRecord({ release, archives }: ProviderVersionRecords): Promise<SharedReleaseRecord> {
+    const own: SharedReleaseRecord = { release: release ?? null, evidence: {}, archives: {}, overrules: false }
     for (const [platform, { size }] of archives) own.archives[platform] = { state: 'fetched', size }
-    for (const digest of release === undefined ? [] : evidenceOf(release)) {
+    for (const digest of release === undefined ? [] : getVerificationFileDigests(release)) {
       const bytes = await this.#parts.blobs.read(digest)
       if (bytes !== undefined) own.evidence[digest] = bytes.toString('base64')
     }
@@ -245,28 +253,28 @@ export class ReleaseSync implements ChangeFollower {
   }
 
   /** Applies a record to this replica's cache. A missing record or an unpublished release changes nothing. */
-  async #apply(id: ReleaseId, shared: SharedRelease | undefined): Promise<void> {
+  async #apply(id: ReleaseId, shared: SharedReleaseRecord | undefined): Promise<void> {
     const { providerStore, releases, removal, observer, log } = this.#parts
     const name = formatReleaseName(id)
-    this.#stored.set(name, shared === undefined ? [] : storedPlatforms(shared))
+    this.#stored.set(name, shared === undefined ? [] : getPlatformsInBucket(shared))
     if (shared === undefined || (shared.release && (await this.#parts.isUnpublished(name)))) return
     using version = await providerStore.lock(id)
-    const adoption = planAdoption(version.cached, shared)
+    const adoption = planReleaseAdoption(version.cached, shared)
     if (adoption !== undefined) await releases().adopt(version, adoption)
     const { cached } = version
     const isForgotten =
-      shared.release === null && (this.#purges.isNew(name, shared.purgedAt) || isOverruled(cached, shared))
+      shared.release === null && (this.#purges.isNew(name, shared.purgedAt) || isOverruledByOperator(cached, shared))
     const reason = isForgotten && shared.overrulesPins ? 'invalid' : 'purged'
     for (const [platform, archive] of cached.archives) {
       if (isForgotten || shared.archives[platform]?.state === 'purged')
-        await removal.removeFrom(version, packageItem(`${name} ${platform}`, archive), reason)
+        await removal.removeFrom(version, toCachedPackageItem(`${name} ${platform}`, archive), reason)
     }
     if (isForgotten && version.items.length === 0) await version.clear({ forget: true })
-    const conflict = findConflict(cached, shared)
+    const conflict = findDigestConflict(cached, shared)
     if (conflict === undefined) return
     observer.releaseChanged(name)
     log.error(
-      { release: name, err: releaseChanged(id, conflict) },
+      { release: name, err: releaseChangedError(id, conflict) },
       'the bucket has different files than this replica; "terramirror refresh --accept" resolves this for all replicas',
     )
   }

@@ -1,13 +1,13 @@
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import { type IndexedKind, NOTHING_STORED } from './record-summary.ts'
-import { SharedRepository } from './shared-tags.ts'
+import { type BucketRecordKind, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
+import { SharedRepositoryRecord } from './shared-tags.ts'
 
 /** Git repositories in the bucket index. A repository's size is the size of its bundle. */
-export const INDEXED_REPOSITORIES: IndexedKind<'repository'> = {
+export const REPOSITORY_RECORD_KIND: BucketRecordKind<'repository'> = {
   root: 'git',
   summarize(content, { key: [, origin = '', ...segments] }) {
-    const shared = SharedRepository.safeParse(content).data
-    if (shared?.bundle === undefined) return shared && NOTHING_STORED
+    const shared = SharedRepositoryRecord.safeParse(content).data
+    if (shared?.bundle === undefined) return shared && EMPTY_RECORD_SUMMARY
     const { digest, size, at } = shared.bundle
     const path = segments.join('/')
     const item = formatRepositoryAddress({ host: origin, path } as RepositoryAddress)

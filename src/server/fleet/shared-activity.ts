@@ -4,21 +4,21 @@ import type { ActivityStore } from '../operations/activity/activity.ts'
 import { ActivityLog } from '../operations/activity/activity-log.ts'
 import {
   type ActivityRecord,
-  fromStored,
-  StoredActivity,
-  withoutCallers,
+  anonymizeActivity,
+  storedActivitySchema,
+  upgradeStoredActivity,
 } from '../operations/activity/activity-record.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
 const KEY = ['activity', 'all']
 const MAX_BATCH_IDS = 256
 /** `batches` has the IDs of the latest batches, so that a retried write does not count a batch twice. */
-const SharedActivitySchema = StoredActivity.extend({ batches: z.array(z.string()) })
+const SharedActivitySchema = storedActivitySchema.extend({ batches: z.array(z.string()) })
 const NO_ACTIVITY: z.infer<typeof SharedActivitySchema> = { hours: [], rejections: [], fetches: [], batches: [] }
 
 /** The activity of all replicas, as one record in the bucket. Both methods throw MirrorError `BUCKET_*`. */
-export function shareActivity({ records }: SharedStore, recordsCallers: boolean): ActivityStore {
+export function createSharedActivityStore({ records }: FleetStore, recordsCallers: boolean): ActivityStore {
   const ids = new WeakMap<ActivityRecord, string>()
   return {
     appends: false,
@@ -27,19 +27,20 @@ export function shareActivity({ records }: SharedStore, recordsCallers: boolean)
       ids.set(batch, id)
       const change = (current = NO_ACTIVITY) => {
         if (current.batches.includes(id)) return undefined
-        const before = fromStored(current)
-        const sum = new ActivityLog().add(recordsCallers ? before : withoutCallers(before)).add(batch)
+        const before = upgradeStoredActivity(current)
+        const sum = new ActivityLog().add(recordsCallers ? before : anonymizeActivity(before)).add(batch)
         return { ...sum.toRecord(), batches: [...current.batches, id].slice(-MAX_BATCH_IDS) }
       }
       // An invalid record is reset, which loses only history.
       await records.update(KEY, SharedActivitySchema, change, { repair: true })
     },
-    read: async () => fromStored((await records.read(KEY, SharedActivitySchema).catch(skipInvalid)) ?? NO_ACTIVITY),
+    read: async () =>
+      upgradeStoredActivity((await records.read(KEY, SharedActivitySchema).catch(skipInvalidRecord)) ?? NO_ACTIVITY),
   }
 }
 
 /** Runs in the background. */
-export function addAuditLine({ bucket, records, waits }: SharedStore, line: object): void {
+export function copyAuditLineToBucket({ bucket, records, waits }: FleetStore, line: object): void {
   const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
   const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]
   waits.runInBackground(

@@ -1,23 +1,23 @@
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { formatPackageName, type PackageId } from '../cache/item-name.ts'
-import type { FleetArchives, Replication } from '../mirror/providers/provider-fleet.ts'
-import { notCached } from '../mirror/upstreams.ts'
-import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
+import type { ArchiveReplication, FleetArchiveSync } from '../mirror/providers/provider-fleet.ts'
+import { notCachedError } from '../mirror/upstreams.ts'
+import type { ReleaseBucketSync, ReleaseBucketSyncParts } from './release-sync.ts'
 
 /** Copies provider archives to and from the bucket. */
-export class SharedArchives implements FleetArchives {
-  readonly #parts: ReleaseSyncParts
-  readonly #sync: ReleaseSync
+export class ArchiveReplicator implements FleetArchiveSync {
+  readonly #parts: ReleaseBucketSyncParts
+  readonly #sync: ReleaseBucketSync
   readonly #resumed = new ConcurrencyLimit(2)
   /** A caller does not join a running upload, which may have read the record before a purge. */
-  readonly #uploads = new SerialByKey()
+  readonly #uploads = new KeyedMutex()
   /** Bytes of running uploads, by digest. They count as progress of the lease. */
   readonly #uploaded = new Map<Sha256, number>()
 
-  constructor(parts: ReleaseSyncParts, sync: ReleaseSync) {
+  constructor(parts: ReleaseBucketSyncParts, sync: ReleaseBucketSync) {
     this.#parts = parts
     this.#sync = sync
   }
@@ -26,10 +26,12 @@ export class SharedArchives implements FleetArchives {
     const { store, sources } = this.#parts
     await store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     if (sources.isSealed(id.address.hostname) && !this.#sync.storedPlatforms(id).includes(formatPlatform(id.platform)))
-      throw notCached(formatPackageName(id))
+      throw notCachedError(formatPackageName(id))
   }
 
-  async replicate(...[id, digest, { progress, signal }]: Parameters<FleetArchives['replicate']>): Promise<Replication> {
+  async replicate(
+    ...[id, digest, { progress, signal }]: Parameters<FleetArchiveSync['replicate']>
+  ): Promise<ArchiveReplication> {
     const { waits, blobs, leases } = this.#parts.store
     const isDone = () => blobs.download(digest, signal)
     const countBytes = () => progress.arrived.bytes + (this.#uploaded.get(digest) ?? 0)

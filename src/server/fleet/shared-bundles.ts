@@ -1,40 +1,45 @@
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import { recordKey } from '../mirror/repositories/frozen-tags.ts'
-import type { ObjectBody, ObjectStat } from '../store/bucket/bucket.ts'
-import { blobName } from '../store/bucket/bucket-blobs.ts'
-import { sha256 } from '../store/digest.ts'
-import type { Bundle, IncomingBundle, UpdateOptions } from '../upstream/repository-copies.ts'
-import type { BundleRemoval } from './bundle-removal.ts'
-import { type FleetSourceParts, SharedRepository, type SharedTags, UNKNOWN } from './shared-tags.ts'
+import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
+import type { BucketObjectBody, BucketObjectStat } from '../store/bucket/bucket.ts'
+import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
+import { sha256Hex } from '../store/digest.ts'
+import type { GitBundleInfo, IncomingGitBundle, RepositoryUpdateOptions } from '../upstream/repository-copies.ts'
+import type { GitBundleRemover } from './bundle-removal.ts'
+import {
+  EMPTY_REPOSITORY_RECORD,
+  type FleetRepositorySourceParts,
+  type SharedGitTagStore,
+  SharedRepositoryRecord,
+} from './shared-tags.ts'
 
 /** How many bundles are created and uploaded concurrently. */
 const MAX_UPLOADS = 2
 
-type Contents = Pick<NonNullable<SharedRepository['bundle']>, 'refs' | 'releases'>
+type Contents = Pick<NonNullable<SharedRepositoryRecord['bundle']>, 'refs' | 'releases'>
 
-export interface PublishOptions {
+export interface BundleUploadOptions {
   /** The bucket's record when the update of the copy began. */
-  readonly seen: SharedRepository
+  readonly seen: SharedRepositoryRecord
   /** An older bundle is replaced if any ref differs. A newer bundle is replaced only if it lacks a release. */
   readonly maxAgeMs: number
   readonly signal: AbortSignal
 }
 
 /** One bundle of each repository in the bucket, for replicas that are new, sealed, or cut off from the origin. */
-export class SharedBundles {
-  readonly #parts: FleetSourceParts
-  readonly #shared: SharedTags
-  readonly #remover: BundleRemoval
+export class SharedGitBundleStore {
+  readonly #parts: FleetRepositorySourceParts
+  readonly #shared: SharedGitTagStore
+  readonly #remover: GitBundleRemover
   /** By repository, the digest of the last bundle that had nothing new for the local copy. */
   readonly #known = new LRUCache<string, string>({ max: 10_000 })
-  readonly #serial = new SerialByKey()
+  readonly #serial = new KeyedMutex()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 
-  constructor(parts: FleetSourceParts, shared: SharedTags, remover: BundleRemoval) {
+  constructor(parts: FleetRepositorySourceParts, shared: SharedGitTagStore, remover: GitBundleRemover) {
     this.#parts = parts
     this.#shared = shared
     this.#remover = remover
@@ -47,14 +52,14 @@ export class SharedBundles {
    */
   async importBundle(
     address: RepositoryAddress,
-    { bundle }: SharedRepository,
-    options: UpdateOptions,
+    { bundle }: SharedRepositoryRecord,
+    options: RepositoryUpdateOptions,
   ): Promise<boolean> {
     const { copies, store, log } = this.#parts
     const repository = formatRepositoryAddress(address)
     if (bundle === undefined) return false
     if (this.#known.get(repository) === bundle.digest && (await copies.has(address))) return false
-    let object: Pick<ObjectStat, 'name' | 'etag'> | undefined
+    let object: Pick<BucketObjectStat, 'name' | 'etag'> | undefined
     const incoming = this.#open(bundle, options.signal, (opened) => {
       object = opened
     })
@@ -74,12 +79,12 @@ export class SharedBundles {
   }
 
   /** Replaces the bundle if it is missing or outdated; true if it did. @throws MirrorError `BUCKET_*`, `STORAGE_*` */
-  async publish(address: RepositoryAddress, options: PublishOptions): Promise<boolean> {
+  async publish(address: RepositoryAddress, options: BundleUploadOptions): Promise<boolean> {
     const publish = () => this.#serial.run(formatRepositoryAddress(address), () => this.#publish(address, options))
     return await this.#parts.space.use(address, publish)
   }
 
-  async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: PublishOptions): Promise<boolean> {
+  async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: BundleUploadOptions): Promise<boolean> {
     const { copies, store } = this.#parts
     const record = await this.#shared.read(address)
     if (record.purged !== seen.purged || !(await copies.has(address))) return false
@@ -98,7 +103,7 @@ export class SharedBundles {
 
   async #replace(
     address: RepositoryAddress,
-    { before, own, signal }: { before: SharedRepository; own: Contents; signal: AbortSignal },
+    { before, own, signal }: { before: SharedRepositoryRecord; own: Contents; signal: AbortSignal },
   ): Promise<boolean> {
     const { copies, store } = this.#parts
     if (!(await copies.isIntact(address, { signal }))) return false
@@ -108,14 +113,18 @@ export class SharedBundles {
     await store.blobs.upload(digest, { source: created, renew: true })
     this.#known.set(formatRepositoryAddress(address), digest)
     const unneeded = new Set<string>([digest])
-    const after = await store.records.update(recordKey(address), SharedRepository, (current = UNKNOWN) => {
-      const { purged, bundle, releases } = current
-      const isSuperseded = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
-      const isOverruled = current.accepted.some((tag) => releases[tag] !== before.releases[tag])
-      if (purged !== before.purged || isSuperseded || isOverruled) return undefined
-      if (bundle !== undefined) unneeded.add(bundle.digest)
-      return { ...current, bundle: { digest, size, head, seenAt, ...own, at: store.bucket.now() } }
-    })
+    const after = await store.records.update(
+      getRepositoryRecordKey(address),
+      SharedRepositoryRecord,
+      (current = EMPTY_REPOSITORY_RECORD) => {
+        const { purged, bundle, releases } = current
+        const isSuperseded = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
+        const isOverruled = current.accepted.some((tag) => releases[tag] !== before.releases[tag])
+        if (purged !== before.purged || isSuperseded || isOverruled) return undefined
+        if (bundle !== undefined) unneeded.add(bundle.digest)
+        return { ...current, bundle: { digest, size, head, seenAt, ...own, at: store.bucket.now() } }
+      },
+    )
     const isRecorded = after?.bundle?.digest === digest
     const isLate = isRecorded && (await store.blobs.ensureStored(digest, { source: created })) === 'uploaded'
     // The record may have been purged during a late upload.
@@ -125,16 +134,16 @@ export class SharedBundles {
   }
 
   #open(
-    bundle: Bundle,
+    bundle: GitBundleInfo,
     signal: AbortSignal,
-    onOpen: (object: Pick<ObjectStat, 'name' | 'etag'>) => void,
-  ): IncomingBundle {
+    onOpen: (object: Pick<BucketObjectStat, 'name' | 'etag'>) => void,
+  ): IncomingGitBundle {
     const { blobs, waits } = this.#parts.store
-    const item = blobName(bundle.digest)
+    const item = blobObjectName(bundle.digest)
     return {
       ...bundle,
       async receive(save) {
-        const take = async ({ size, bytes, etag }: ObjectBody, name: string): Promise<true> => {
+        const take = async ({ size, bytes, etag }: BucketObjectBody, name: string): Promise<true> => {
           onOpen({ name, etag })
           // An object of another size is not read, so it fails the check of the digest without filling the disk.
           await save(size === bundle.size ? bytes : [])
@@ -147,7 +156,7 @@ export class SharedBundles {
   }
 }
 
-function summarizeRefs(commits: ReadonlyMap<string, string>, { releases }: SharedRepository): Contents {
+function summarizeRefs(commits: ReadonlyMap<string, string>, { releases }: SharedRepositoryRecord): Contents {
   const matching = Object.entries(releases).filter(([tag, commit]) => commits.get(`refs/tags/${tag}`) === commit)
-  return { refs: sha256(Buffer.from(JSON.stringify([...commits]))), releases: matching.length }
+  return { refs: sha256Hex(Buffer.from(JSON.stringify([...commits]))), releases: matching.length }
 }

@@ -1,21 +1,21 @@
 import { z } from 'zod'
-import type { Removal } from '../../admin-api/publish.ts'
+import type { UnpublishRemoval } from '../../admin-api/publish.ts'
 import {
-  forAddress,
+  dispatchByItemKind,
   formatItemAddress,
   type ItemVersion,
-  parseFullAddress,
+  parseFullItemAddress,
 } from '../../terraform/protocol/item-address.ts'
 import { assertSha256, type Sha256 } from '../../terraform/protocol/package-hash.ts'
-import { blobName } from '../store/bucket/bucket-blobs.ts'
+import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetParts, SharedKinds } from './fleet-parts.ts'
-import { blobsIn } from './record-summary.ts'
+import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
+import { getReferencedBlobs } from './record-summary.ts'
 
 const ForgottenRecordSchema = z.union([z.object({ record: z.null() }), z.object({ release: z.null() })])
 
-export interface SharedCopiesParts extends Pick<FleetParts, 'store'> {
-  readonly kinds: SharedKinds
+export interface BucketCacheRemoverParts extends Pick<FleetParts, 'store'> {
+  readonly kinds: FleetItemKinds
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
 }
 
@@ -23,10 +23,10 @@ export interface SharedCopiesParts extends Pick<FleetParts, 'store'> {
  * Finds and removes all cached copies of a version in the bucket, in any spelling, pinned or not. Methods throw
  * MirrorError `BUCKET_*`.
  */
-export class SharedCopies {
-  readonly #parts: SharedCopiesParts
+export class BucketCacheRemover {
+  readonly #parts: BucketCacheRemoverParts
 
-  constructor(parts: SharedCopiesParts) {
+  constructor(parts: BucketCacheRemoverParts) {
     this.#parts = parts
   }
 
@@ -39,24 +39,28 @@ export class SharedCopies {
   async forget(item: ItemVersion): Promise<void> {
     const { store, kinds } = this.#parts
     await store.changes.withAnnouncement(kinds[item.kind].topic, [`${formatItemAddress(item)} ${item.version}`], () =>
-      forAddress(kinds, item).purge(item.version, { forget: true, overrulesPins: true, selectItem: () => true }),
+      dispatchByItemKind(kinds, item).purge(item.version, {
+        forget: true,
+        overrulesPins: true,
+        selectItem: () => true,
+      }),
     )
   }
 
   /** Forgets the version in every spelling, and deletes its archives. */
-  async remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal> {
+  async remove(item: ItemVersion, digests: readonly Sha256[]): Promise<UnpublishRemoval> {
     const { store, cleanup } = this.#parts
     const stored = new Set<string>()
     for (const { address, digests: recorded } of await this.#findRecords(item)) {
       for (const digest of recorded) stored.add(digest)
-      await this.forget({ ...parseFullAddress(address), version: item.version })
+      await this.forget({ ...parseFullItemAddress(address), version: item.version })
     }
     for (const digest of digests) if (await store.blobs.has(digest)) stored.add(digest)
-    const result: Removal = { removed: [], remaining: [] }
+    const result: UnpublishRemoval = { removed: [], remaining: [] }
     if (stored.size === 0) return result
     const { deleted, index } = await cleanup.deleteBlobs(stored)
     for (const digest of stored) {
-      const place = `${blobName(digest)} in the bucket`
+      const place = `${blobObjectName(digest)} in the bucket`
       const owners = index.items.ownersOf(assertSha256(digest)).map(({ name }) => name)
       const reason = `it is also the content of ${owners.join(', ') || 'another version'}; unpublish or purge that too`
       if (deleted.has(digest)) result.removed.push(place)
@@ -76,7 +80,7 @@ export class SharedCopies {
       const state = await store.records.inspect(key)
       if (state === undefined || ForgottenRecordSchema.safeParse(state.content).success) continue
       const summary = kind.summarize(state.content, { key, writtenAt: state.generation })
-      found.push({ address, digests: summary === undefined ? [] : blobsIn(summary) })
+      found.push({ address, digests: summary === undefined ? [] : getReferencedBlobs(summary) })
     }
     return found
   }

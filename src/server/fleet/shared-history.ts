@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
-import { type FleetHistory, History } from '../mirror/visibility/version-history.ts'
+import { type FleetVersionDateSync, VersionDatesRecord } from '../mirror/visibility/version-history.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'
@@ -9,7 +9,7 @@ import type { FleetParts } from './fleet-parts.ts'
  * Records when any replica first saw each version, so that a new replica neither restarts nor skips the wait for
  * `minimumAge`.
  */
-export class SharedHistory implements FleetHistory {
+export class SharedVersionHistory implements FleetVersionDateSync {
   readonly #parts: FleetParts
   readonly #recent = new LRUCache<string, true>({ max: 1_000 })
 
@@ -23,21 +23,21 @@ export class SharedHistory implements FleetHistory {
 
   async exchange(
     key: RecordKey,
-    own: History,
-    { change, isNeeded }: Parameters<FleetHistory['exchange']>[2],
-  ): Promise<History> {
+    own: VersionDatesRecord,
+    { change, isNeeded }: Parameters<FleetVersionDateSync['exchange']>[2],
+  ): Promise<VersionDatesRecord> {
     const { store, sources, freshForMs } = this.#parts
     const { records, waits, timing } = store
     // Clients wait only for the read. If another replica writes first, the dates differ slightly until the next
     // exchange.
-    const update = (): Promise<History> => {
-      const read = Promise.withResolvers<History>()
-      const join = (shared: History = { format: 1, published: {} }): History | undefined => {
+    const update = (): Promise<VersionDatesRecord> => {
+      const read = Promise.withResolvers<VersionDatesRecord>()
+      const join = (shared: VersionDatesRecord = { format: 1, published: {} }): VersionDatesRecord | undefined => {
         const joined = change(mergeHistories(shared, own))
         read.resolve(joined)
         return isDeepStrictEqual(joined, shared) ? undefined : joined
       }
-      const updating = records.update(key, History, join, { repair: own.appeared !== undefined })
+      const updating = records.update(key, VersionDatesRecord, join, { repair: own.appeared !== undefined })
       waits.runInBackground(`share ${key.join('/')}`, updating)
       updating.catch(read.reject)
       return read.promise
@@ -54,7 +54,7 @@ export class SharedHistory implements FleetHistory {
 }
 
 /** The earliest date wins. But 0 only means that a version was in a replica's first list, so any real date beats it. */
-function mergeHistories(shared: History, own: History): History {
+function mergeHistories(shared: VersionDatesRecord, own: VersionDatesRecord): VersionDatesRecord {
   const published = { ...own.published, ...shared.published }
   if (shared.appeared === undefined && own.appeared === undefined) return { ...shared, published }
   const appeared = { ...shared.appeared }

@@ -2,15 +2,25 @@ import { randomUUID } from 'node:crypto'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { isFinal, type Job, type JobEvent, type JobItem } from '../operations/jobs/job.ts'
-import type { JobItemQuery, JobPage } from '../operations/jobs/job-items.ts'
-import { jobIdOf, readJob, type StoredJob, writeEnd } from '../operations/jobs/job-journal.ts'
-import type { JobKind } from '../operations/jobs/job-kind.ts'
-import { Jobs, type JobsParts, pageOfJobs } from '../operations/jobs/jobs.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
-import { JobDirectory, type ListedJob } from './job-directory.ts'
-import { readPieces, SharedJob, SharedJournal } from './shared-journal.ts'
+import {
+  isFinalJobState,
+  type ReadonlyJob,
+  type ReadonlyJobEvent,
+  type ReadonlyJobItem,
+} from '../operations/jobs/job.ts'
+import type { JobItemFilter, JobListingPage } from '../operations/jobs/job-items.ts'
+import {
+  getJobIdFromJournalName,
+  readJobJournal,
+  type StoredJob,
+  writeFinalJobState,
+} from '../operations/jobs/job-journal.ts'
+import type { JobHandler } from '../operations/jobs/job-kind.ts'
+import { JobScheduler, type JobSchedulerParts, paginateJobs } from '../operations/jobs/jobs.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { FleetJobReader, type ListedFleetJob } from './job-directory.ts'
+import { readJournalChunks, SharedJobJournal, SharedJobRecord } from './shared-journal.ts'
 
 /** How long a request to cancel a job waits for its owner. */
 const CANCEL_MS = 20_000
@@ -25,28 +35,28 @@ const LISTINGS_PER_HINT = 2
  * job runs at one replica, but any replica can report on it. Another replica continues the job when its owner stops or
  * becomes unresponsive.
  */
-export class SharedJobs {
-  readonly #store: SharedStore
+export class FleetJobScheduler {
+  readonly #store: FleetStore
   readonly #log: Log
-  readonly #local: Jobs
-  readonly #reader: JobDirectory
+  readonly #local: JobScheduler
+  readonly #reader: FleetJobReader
   /** The journals of the jobs that are queued or running here. */
-  readonly #journals = new Map<string, SharedJournal>()
+  readonly #journals = new Map<string, SharedJobJournal>()
   readonly #closing = new AbortController()
   #listingsDue = 0
   #listedAt = Number.NEGATIVE_INFINITY
 
-  constructor(store: SharedStore, parts: Omit<JobsParts, 'store' | 'now'>) {
+  constructor(store: FleetStore, parts: Omit<JobSchedulerParts, 'store' | 'now'>) {
     this.#store = store
     this.#log = parts.log
-    this.#reader = new JobDirectory(store, this.#closing.signal)
-    const journals: JobsParts['store'] = {
-      journal: async (name) => this.#journalOf(jobIdOf(name)),
+    this.#reader = new FleetJobReader(store, this.#closing.signal)
+    const journals: JobSchedulerParts['store'] = {
+      journal: async (name) => this.#journalOf(getJobIdFromJournalName(name)),
       // `FleetJobReader` lists and prunes jobs for the whole fleet.
       journals: async () => [],
       deleteJournal: async () => undefined,
     }
-    this.#local = new Jobs({ ...parts, store: journals, now: () => store.bucket.now() })
+    this.#local = new JobScheduler({ ...parts, store: journals, now: () => store.bucket.now() })
     store.changes.follow(TOPIC, {
       changed: async () => {
         this.#listingsDue = LISTINGS_PER_HINT
@@ -57,11 +67,11 @@ export class SharedJobs {
     })
   }
 
-  register<Request>(kind: JobKind<Request>): void {
+  register<Request>(kind: JobHandler<Request>): void {
     this.#local.register(kind)
   }
 
-  async start<Request>(kind: JobKind<Request>, request: Request): Promise<Job> {
+  async start<Request>(kind: JobHandler<Request>, request: Request): Promise<ReadonlyJob> {
     const job = await this.#local.start(kind, request)
     await this.#store.changes.announce(TOPIC, [job.id])
     return job
@@ -76,26 +86,26 @@ export class SharedJobs {
     this.#store.repeat('look for abandoned jobs in the bucket', syncEvery, () => this.#watch())
   }
 
-  async list(page: { readonly after?: string; readonly limit: number }): Promise<JobPage<Job>> {
-    return pageOfJobs(
+  async list(page: { readonly after?: string; readonly limit: number }): Promise<JobListingPage<ReadonlyJob>> {
+    return paginateJobs(
       (await this.#reader.list()).map(({ job }) => this.#findOwn(job.id) ?? job),
       page,
     )
   }
 
-  async get(id: string): Promise<Job> {
+  async get(id: string): Promise<ReadonlyJob> {
     return this.#findOwn(id) ?? (await this.#reader.get(id)).job
   }
 
-  async items(id: string, query: JobItemQuery): Promise<JobPage<JobItem>> {
+  async items(id: string, query: JobItemFilter): Promise<JobListingPage<ReadonlyJobItem>> {
     return this.#findOwn(id) ? await this.#local.items(id, query) : (await this.#reader.items(id)).page(query)
   }
 
-  async itemsOf(id: string): Promise<JobItem[]> {
+  async itemsOf(id: string): Promise<ReadonlyJobItem[]> {
     return [...(await this.#reader.items(id)).all()]
   }
 
-  async *events(id: string, leaving: AbortSignal): AsyncIterable<JobEvent> {
+  async *events(id: string, leaving: AbortSignal): AsyncIterable<ReadonlyJobEvent> {
     const signal = AbortSignal.any([leaving, this.#closing.signal])
     const journal = this.#journals.get(id)
     if (journal !== undefined && this.#findOwn(id)) {
@@ -106,11 +116,11 @@ export class SharedJobs {
   }
 
   /** If the owner does not react in time, the job is returned as it is. Its next owner cancels it. */
-  async cancel(id: string): Promise<Job> {
+  async cancel(id: string): Promise<ReadonlyJob> {
     if (this.#findOwn(id)) return await this.#local.cancel(id)
     let { job } = await this.#reader.get(id)
-    await this.#store.records.update(['jobs', id], SharedJob, (shared) =>
-      shared === undefined || isFinal(shared.job.state) ? undefined : { ...shared, isCancelled: true },
+    await this.#store.records.update(['jobs', id], SharedJobRecord, (shared) =>
+      shared === undefined || isFinalJobState(shared.job.state) ? undefined : { ...shared, isCancelled: true },
     )
     for await (const { event, data } of this.events(id, AbortSignal.timeout(CANCEL_MS))) if (event === 'job') job = data
     return job
@@ -129,27 +139,31 @@ export class SharedJobs {
     if (this.#closing.signal.aborted || !isDue) return
     const listed = await this.#reader.list()
     this.#listedAt = performance.now()
-    this.#listingsDue = Math.max(this.#listingsDue - 1, listed.some(({ job }) => !isFinal(job.state)) ? 1 : 0)
+    this.#listingsDue = Math.max(this.#listingsDue - 1, listed.some(({ job }) => !isFinalJobState(job.state)) ? 1 : 0)
     for (const each of listed.toReversed()) if (this.#isAbandoned(each)) await this.#takeOver(each)
     await this.#reader.prune(listed)
   }
 
-  #findOwn(id: string): Job | undefined {
+  #findOwn(id: string): ReadonlyJob | undefined {
     return this.#journals.get(id)?.state === 'open' ? this.#local.findUnfinished(id) : undefined
   }
 
-  #journalOf(id: string): SharedJournal {
+  #journalOf(id: string): SharedJobJournal {
     const journal = this.#journals.get(id) ?? this.#createJournal(id, randomUUID())
     this.#journals.set(id, journal)
     return journal
   }
 
-  #createJournal(id: string, owner: string, earlier?: ConstructorParameters<typeof SharedJournal>[1]): SharedJournal {
+  #createJournal(
+    id: string,
+    owner: string,
+    earlier?: ConstructorParameters<typeof SharedJobJournal>[1],
+  ): SharedJobJournal {
     const describe = () => this.#local.findUnfinished(id)
-    return new SharedJournal({ store: this.#store, id, owner, describe, closing: this.#closing.signal }, earlier)
+    return new SharedJobJournal({ store: this.#store, id, owner, describe, closing: this.#closing.signal }, earlier)
   }
 
-  async #renew(id: string, journal: SharedJournal): Promise<void> {
+  async #renew(id: string, journal: SharedJobJournal): Promise<void> {
     if (this.#closing.signal.aborted) return
     await journal
       .flush()
@@ -159,21 +173,21 @@ export class SharedJobs {
     if (journal.state !== 'open' && this.#local.findUnfinished(id) === undefined) this.#journals.delete(id)
   }
 
-  #isAbandoned({ job, owner, unchangedForMs }: ListedJob): boolean {
-    if (isFinal(job.state) || this.#journals.has(job.id) || this.#closing.signal.aborted) return false
+  #isAbandoned({ job, owner, unchangedForMs }: ListedFleetJob): boolean {
+    if (isFinalJobState(job.state) || this.#journals.has(job.id) || this.#closing.signal.aborted) return false
     return owner === null || unchangedForMs > 3 * this.#store.timing.takeoverAfter
   }
 
-  async #takeOver({ job: { id }, owner: previous }: ListedJob): Promise<void> {
+  async #takeOver({ job: { id }, owner: previous }: ListedFleetJob): Promise<void> {
     const { records, bucket } = this.#store
     const owner = randomUUID()
-    const shared = await records.update(['jobs', id], SharedJob, (current) =>
-      current?.owner === previous && !isFinal(current.job.state) ? { ...current, owner } : undefined,
+    const shared = await records.update(['jobs', id], SharedJobRecord, (current) =>
+      current?.owner === previous && !isFinalJobState(current.job.state) ? { ...current, owner } : undefined,
     )
     if (shared?.owner !== owner) return
-    const inChunks = (await readPieces(this.#store, id, shared.pieces).catch(skipInvalid)) ?? []
+    const inChunks = (await readJournalChunks(this.#store, id, shared.pieces).catch(skipInvalidRecord)) ?? []
     const journal = this.#createJournal(id, owner, { ...shared, inChunks })
-    const stored = await readJob(journal).catch(() => undefined)
+    const stored = await readJobJournal(journal).catch(() => undefined)
     const end = findFinalState(shared, stored)
     if (end === undefined) {
       this.#log.info({ job: id }, 'took over a job')
@@ -181,15 +195,15 @@ export class SharedJobs {
       return await this.#local.resume(id)
     }
     const job = { ...shared.job, ...end, finishedAt: new Date(bucket.now()).toISOString() }
-    await writeEnd(journal, job, stored?.items ?? [])
+    await writeFinalJobState(journal, job, stored?.items ?? [])
   }
 }
 
 /** The final state of a job that was taken over, or undefined if the job can continue. */
 function findFinalState(
-  { job, isCancelled }: SharedJob,
+  { job, isCancelled }: SharedJobRecord,
   stored: StoredJob | undefined,
-): Pick<Job, 'state' | 'reason'> | undefined {
+): Pick<ReadonlyJob, 'state' | 'reason'> | undefined {
   if (isCancelled || stored?.cancelledAt !== undefined) return { state: 'cancelled' }
   if (stored === undefined) return { state: 'failed', reason: 'its journal in the bucket is damaged' }
   if (job.kind !== 'verify') return undefined

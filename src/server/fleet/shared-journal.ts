@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
 import { MirrorError } from '../../base/errors.ts'
-import { isFinal, type Job } from '../operations/jobs/job.ts'
-import { JobRecord } from '../operations/jobs/job-journal.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { isFinalJobState, type ReadonlyJob } from '../operations/jobs/job.ts'
+import { storedJobSchema } from '../operations/jobs/job-journal.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
 import type { Journal } from '../store/journal.ts'
 
 /** When the recent entries exceed this many characters, they move from the job's record into a chunk. */
@@ -11,33 +11,37 @@ const MAX_RECENT_LENGTH = 16_000
 const MAX_CHUNK_ENTRIES = 5_000
 
 /** A job in the bucket, at `jobs/ID`. Its journal is the chunks (`pieces`) below `journals/ID`, then `recent`. */
-export const SharedJob = z.object({
+export const SharedJobRecord = z.object({
   /** Identifies one run at one replica. Null if any replica may take over the job immediately. */
   owner: z.string().nullable(),
-  job: JobRecord,
+  job: storedJobSchema,
   /** Any replica may set it. The owner then cancels the job. */
   isCancelled: z.boolean(),
   pieces: z.array(z.string()),
   recent: z.array(z.unknown()),
 })
-export type SharedJob = z.infer<typeof SharedJob>
+export type SharedJobRecord = z.infer<typeof SharedJobRecord>
 
 /**
  * Reads the entries in a journal's chunks. Items in a missing chunk run again.
  * @throws MirrorError `BUCKET_*`
  */
-export async function readPieces({ records }: SharedStore, id: string, chunks: readonly string[]): Promise<unknown[]> {
+export async function readJournalChunks(
+  { records }: FleetStore,
+  id: string,
+  chunks: readonly string[],
+): Promise<unknown[]> {
   const entries: unknown[][] = []
   for (const chunk of chunks) entries.push((await records.read(['journals', id, chunk], z.array(z.unknown()))) ?? [])
   return entries.flat()
 }
 
-export interface SharedJournalParts {
-  readonly store: SharedStore
+export interface SharedJobJournalParts {
+  readonly store: FleetStore
   readonly id: string
   readonly owner: string
   /** The job as it is now; undefined before it is queued. */
-  readonly describe: () => Job | undefined
+  readonly describe: () => ReadonlyJob | undefined
   /** Once it fires, writes no longer wait for a bucket that is down. */
   readonly closing: AbortSignal
 }
@@ -47,19 +51,22 @@ export interface SharedJournalParts {
  * paused replica cannot overwrite its successor. After a failed write, all later writes fail, and another replica can
  * take over the job.
  */
-export class SharedJournal implements Journal {
+export class SharedJobJournal implements Journal {
   /** True if another replica had received a request to cancel the job, as of the last write. */
   isCancelled = false
   /** `ended`: the final state is in the bucket. `lost`: a write has failed. */
   state: 'open' | 'ended' | 'lost' = 'open'
-  readonly #parts: SharedJournalParts
+  readonly #parts: SharedJobJournalParts
   #content: { entries: unknown[]; pieces: string[]; entriesInChunks: number }
   #writing: Promise<void> = Promise.resolve()
   #next: Promise<void> | undefined
   #isReleased = false
 
   /** `earlier` is what previous owners wrote. */
-  constructor(parts: SharedJournalParts, earlier?: Pick<SharedJob, 'pieces' | 'recent'> & { inChunks: unknown[] }) {
+  constructor(
+    parts: SharedJobJournalParts,
+    earlier?: Pick<SharedJobRecord, 'pieces' | 'recent'> & { inChunks: unknown[] },
+  ) {
     const { pieces = [], recent = [], inChunks = [] } = earlier ?? {}
     this.#parts = parts
     this.#content = { entries: [...inChunks, ...recent], pieces, entriesInChunks: inChunks.length }
@@ -117,16 +124,16 @@ export class SharedJournal implements Journal {
       pieces.push(name)
       content.entriesInChunks += chunk.length
     }
-    const { job: first } = z.object({ job: JobRecord }).parse(entries[0])
-    const job = isFinal(first.state) ? first : (describe() ?? first)
+    const { job: first } = z.object({ job: storedJobSchema }).parse(entries[0])
+    const job = isFinalJobState(first.state) ? first : (describe() ?? first)
     const own = { owner: this.#isReleased ? null : owner, job, pieces, recent: entries.slice(content.entriesInChunks) }
-    const change = (current: SharedJob | undefined): SharedJob => {
+    const change = (current: SharedJobRecord | undefined): SharedJobRecord => {
       if (current !== undefined && current.owner !== owner) throw takenOver(id)
       this.isCancelled = current?.isCancelled ?? false
       return { ...own, isCancelled: this.isCancelled }
     }
-    await store.records.update(['jobs', id], SharedJob, change, { repair: true })
-    if (isFinal(job.state)) this.state = 'ended'
+    await store.records.update(['jobs', id], SharedJobRecord, change, { repair: true })
+    if (isFinalJobState(job.state)) this.state = 'ended'
   }
 }
 

@@ -3,24 +3,24 @@ import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../cache/item-name.ts'
-import { chooseFailure } from '../mirror/fleet-failure.ts'
-import type { FleetModules, ModuleOffer, OriginFetch } from '../mirror/modules/module-fleet.ts'
+import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
+import type { FleetModuleSync, ModuleOriginFetch, ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
 import type { ModuleRecord } from '../mirror/modules/module-record.ts'
 import type { FleetParts } from './fleet-parts.ts'
-import type { ModuleSync } from './module-sync.ts'
+import type { ModuleBucketSync } from './module-sync.ts'
 import { assertRequestedSincePurge } from './purged-at.ts'
 
 /** How long the bucket may take for a record after the origin has failed. Clients wait 10 seconds in all. */
 const LAST_CHANCE_MS = 5_000
 
 /** Decides when a module comes from the bucket and when from its origin, and how long a client waits for the bucket. */
-export class SharedModules implements FleetModules {
+export class FleetModuleFetcher implements FleetModuleSync {
   readonly #parts: FleetParts
-  readonly #sync: ModuleSync
+  readonly #sync: ModuleBucketSync
   readonly #compared: LRUCache<string, true>
   readonly #flights = new SingleFlight<unknown>()
 
-  constructor(parts: FleetParts, sync: ModuleSync) {
+  constructor(parts: FleetParts, sync: ModuleBucketSync) {
     this.#parts = parts
     this.#sync = sync
     this.#compared = new LRUCache({
@@ -29,7 +29,7 @@ export class SharedModules implements FleetModules {
     })
   }
 
-  async fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord> {
+  async fetch(id: ModuleId, origin: ModuleOriginFetch): Promise<ModuleRecord> {
     const { locate, abandoned, onLocated, onDelayed, requestedAt } = origin
     const { store, shutdown } = this.#parts
     const signal = AbortSignal.any([shutdown, abandoned])
@@ -52,13 +52,13 @@ export class SharedModules implements FleetModules {
     } catch (error) {
       if (bucketRead !== undefined) throw error
       const shared = await store.waits.withTimeout(LAST_CHANCE_MS, read).catch((failure: unknown) => {
-        throw chooseFailure(error, failure)
+        throw chooseOriginOrBucketError(error, failure)
       })
       return (await pullIfShared(shared?.record)) ?? Promise.reject(error)
     }
   }
 
-  record(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord> {
+  record(id: ModuleId, offer: ProposedModuleRecord): Promise<ModuleRecord> {
     const requestedAt = performance.now()
     return this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.record(id, offer, requestedAt))
   }
@@ -88,8 +88,8 @@ export class SharedModules implements FleetModules {
 
   async #fetchOnce(
     id: ModuleId,
-    fetchFiles: Awaited<ReturnType<OriginFetch['locate']>>,
-    { signal, requestedAt }: Pick<OriginFetch, 'requestedAt'> & { signal: AbortSignal },
+    fetchFiles: Awaited<ReturnType<ModuleOriginFetch['locate']>>,
+    { signal, requestedAt }: Pick<ModuleOriginFetch, 'requestedAt'> & { signal: AbortSignal },
   ): Promise<ModuleRecord> {
     const { bucket, waits, leases } = this.#parts.store
     let pulled: ModuleRecord | undefined

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
-import { createPinnedSet, type PinChange, PinnedSet } from '../cache/pins/pinned-set.ts'
-import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import type { ChangeFollower } from '../store/bucket/change-feed.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { createPinnedSet, PinnedSet, type PinSetUpdater } from '../cache/pins/pinned-set.ts'
+import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
 /** Null after an operator deleted the set. */
 const SharedSetSchema = PinnedSet.nullable()
@@ -14,21 +14,21 @@ type SharedChange = (shared: PinnedSet | null | undefined) => typeof shared
  * The pin sets of all replicas. Changes are written to the bucket first. Every method throws MirrorError `BUCKET_*` and
  * `STORAGE_*`.
  */
-export class SharedPins implements ChangeFollower {
-  readonly #store: SharedStore
-  readonly #sets: PinnedSets
-  readonly #serial = new SerialByKey()
+export class SharedPinStore implements ChangeFeedFollower {
+  readonly #store: FleetStore
+  readonly #sets: PinSetStore
+  readonly #serial = new KeyedMutex()
   #etags = new Map<string, string>()
 
   /** Keeps `sets` up to date. */
-  constructor(store: SharedStore, sets: PinnedSets) {
+  constructor(store: FleetStore, sets: PinSetStore) {
     this.#store = store
     this.#sets = sets
     store.changes.follow('pins', this)
   }
 
   /** Creates or changes a set at all replicas. */
-  async put(name: string, change: PinChange): Promise<PinnedSet> {
+  async put(name: string, change: PinSetUpdater): Promise<PinnedSet> {
     const now = this.#store.bucket.now()
     let set = createPinnedSet(name, change(this.#sets.get(name)), now)
     await this.#replace(name, (shared) => {
@@ -40,7 +40,7 @@ export class SharedPins implements ChangeFollower {
 
   /** Deletes a set at all replicas. Returns false if it does not exist. */
   async delete(name: string): Promise<boolean> {
-    await this.changed(name).catch(skipInvalid)
+    await this.changed(name).catch(skipInvalidRecord)
     if (this.#sets.get(name) === undefined) return false
     await this.#replace(name, () => null)
     return true
@@ -66,7 +66,8 @@ export class SharedPins implements ChangeFollower {
   async changedAll(): Promise<void> {
     const etags = await this.#list()
     for (const name of new Set([...etags.keys(), ...this.#sets.list().map(({ name }) => name)])) {
-      if (!etags.has(name) || etags.get(name) !== this.#etags.get(name)) await this.changed(name).catch(skipInvalid)
+      if (!etags.has(name) || etags.get(name) !== this.#etags.get(name))
+        await this.changed(name).catch(skipInvalidRecord)
     }
     this.#etags = etags
   }

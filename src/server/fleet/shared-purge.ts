@@ -1,24 +1,29 @@
 import type { PurgeResult } from '../../admin-api/changes.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { forAddress, formatItemAddress, type ItemScope, SYNTAX } from '../../terraform/protocol/item-address.ts'
+import {
+  dispatchByItemKind,
+  formatItemAddress,
+  ITEM_ADDRESS_SYNTAX,
+  type ItemScope,
+} from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
-import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import type { Purge } from '../operations/maintenance/purge.ts'
+import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import type { CachePurger } from '../operations/maintenance/purge.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetParts, SharedKinds, VersionPurge } from './fleet-parts.ts'
+import type { FleetItemKinds, FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
 
-export interface SharedPurgeParts extends Pick<FleetParts, 'store' | 'sharedPins'> {
-  readonly kinds: SharedKinds
+export interface FleetPurgerParts extends Pick<FleetParts, 'store' | 'sharedPins'> {
+  readonly kinds: FleetItemKinds
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
-  readonly pins: Pick<PinnedSets, 'isPinned'>
+  readonly pins: Pick<PinSetStore, 'isPinned'>
 }
 
 /** Purges in the bucket and at all replicas, whether this one has the items or not. */
-export class SharedPurge {
-  readonly #parts: SharedPurgeParts
-  readonly #local: Pick<Purge, 'purge'>
+export class FleetPurger {
+  readonly #parts: FleetPurgerParts
+  readonly #local: Pick<CachePurger, 'purge'>
 
-  constructor(parts: SharedPurgeParts, local: Pick<Purge, 'purge'>) {
+  constructor(parts: FleetPurgerParts, local: Pick<CachePurger, 'purge'>) {
     this.#parts = parts
     this.#local = local
   }
@@ -57,7 +62,7 @@ export class SharedPurge {
     await store.changes.poll()
     await this.#parts.sharedPins.readAll()
     const [removed, pinned] = [new Set<string>(), new Set<string>()]
-    const selectItem: VersionPurge['selectItem'] = ({ name, digest, size }) => {
+    const selectItem: VersionPurgeOptions['selectItem'] = ({ name, digest, size }) => {
       if (platform !== undefined && !name.endsWith(` ${formatPlatform(platform)}`)) return false
       const isPinned = pins.isPinned(name)
       ;(isPinned ? pinned : removed).add(name)
@@ -66,7 +71,7 @@ export class SharedPurge {
     }
     const isKnown = await this.#purgeVersions(scope, { forget, selectItem })
     const isWhole = forget && scope.version === undefined && pinned.size === 0
-    const wasTrusted = isWhole && (await forAddress(kinds, scope).forget?.())
+    const wasTrusted = isWhole && (await dispatchByItemKind(kinds, scope).forget?.())
     const isFound = removed.size + pinned.size > 0 || (forget && isKnown) || wasTrusted
     const local = await this.#local
       .purge(scope, { forget: forget && pinned.size === 0 })
@@ -82,12 +87,12 @@ export class SharedPurge {
   }
 
   /** False if the fleet knows no version in the scope. */
-  async #purgeVersions(scope: ItemScope, purge: VersionPurge): Promise<boolean> {
+  async #purgeVersions(scope: ItemScope, purge: VersionPurgeOptions): Promise<boolean> {
     const { store, kinds } = this.#parts
-    const shared = forAddress(kinds, scope)
+    const shared = dispatchByItemKind(kinds, scope)
     const listVersions = async () =>
       (await store.records.list(shared.key)).flatMap(
-        ({ key }) => SYNTAX[scope.kind].parseVersion(key.at(-1) ?? '') ?? [],
+        ({ key }) => ITEM_ADDRESS_SYNTAX[scope.kind].parseVersion(key.at(-1) ?? '') ?? [],
       )
     const versions = scope.version === undefined ? await listVersions() : [scope.version]
     const names = versions.map((version) => `${formatItemAddress(scope)} ${version}`)

@@ -2,32 +2,32 @@ import type { RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import {
   assertItemVersion,
-  forAddress,
+  dispatchByItemKind,
   formatItemAddress,
   type ItemKind,
-  parseFullAddress,
+  parseFullItemAddress,
   parseItemAddress,
 } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { Refresh } from '../operations/maintenance/refresh.ts'
-import type { ChangeFollower } from '../store/bucket/change-feed.ts'
+import type { OriginRefresher } from '../operations/maintenance/refresh.ts'
+import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetParts, SharedKinds } from './fleet-parts.ts'
-import { blobsIn } from './record-summary.ts'
+import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
+import { getReferencedBlobs } from './record-summary.ts'
 
-export interface SharedRefreshParts extends Pick<FleetParts, 'store' | 'sources'> {
-  readonly kinds: SharedKinds
+export interface FleetRefresherParts extends Pick<FleetParts, 'store' | 'sources'> {
+  readonly kinds: FleetItemKinds
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
   readonly defaultHost: Hostname
 }
 
 /** Refreshes for all replicas. Lists are not shared, so each replica queries the origin for its own. */
-export class SharedRefresh implements ChangeFollower {
-  readonly #parts: SharedRefreshParts
-  readonly #local: Pick<Refresh, 'refresh'>
+export class FleetRefresher implements ChangeFeedFollower {
+  readonly #parts: FleetRefresherParts
+  readonly #local: Pick<OriginRefresher, 'refresh'>
 
-  constructor(parts: SharedRefreshParts, local: Pick<Refresh, 'refresh'>) {
+  constructor(parts: FleetRefresherParts, local: Pick<OriginRefresher, 'refresh'>) {
     this.#parts = parts
     this.#local = local
     parts.store.changes.follow('list', this)
@@ -39,7 +39,7 @@ export class SharedRefresh implements ChangeFollower {
     const item = parseItemAddress(request.address, defaultHost)
     const refreshHere = () => this.#local.refresh(request, { accept })
     const refreshVersion = async (version: Version): Promise<RefreshResult> => {
-      const shared = forAddress(kinds, item)
+      const shared = dispatchByItemKind(kinds, item)
       if (!accept) await shared.pull(version)
       const findBlobs = async () => (accept ? await this.#readReferencedBlobs(item.kind, [...shared.key, version]) : [])
       const replaced = new Set(await findBlobs())
@@ -62,7 +62,7 @@ export class SharedRefresh implements ChangeFollower {
 
   /** In the background, so that a slow origin delays no other change. */
   async changed(address: string): Promise<void> {
-    if (this.#parts.sources.isSealed(parseFullAddress(address).address.hostname)) return
+    if (this.#parts.sources.isSealed(parseFullItemAddress(address).address.hostname)) return
     this.#parts.store.waits.runInBackground(`refresh ${address}`, this.#local.refresh({ address }, { accept: false }))
   }
 
@@ -72,6 +72,6 @@ export class SharedRefresh implements ChangeFollower {
   async #readReferencedBlobs(kind: ItemKind, key: RecordKey): Promise<string[]> {
     const state = await this.#parts.store.records.inspect(key)
     const summary = state && this.#parts.kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
-    return summary === undefined ? [] : blobsIn(summary)
+    return summary === undefined ? [] : getReferencedBlobs(summary)
   }
 }

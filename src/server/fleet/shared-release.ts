@@ -3,17 +3,26 @@ import { z } from 'zod'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { PackageId, ReleaseId } from '../cache/item-name.ts'
-import type { CachedVersion } from '../mirror/providers/provider-records.ts'
-import { type ChangedFile, lastGeneration, MAX_OUTDATED } from '../mirror/providers/release-growth.ts'
-import { allChecksums, evidenceOf, Release, type ReleasePackage } from '../mirror/providers/release-record.ts'
-import type { Adoption } from '../mirror/providers/release-recorder.ts'
+import type { ProviderVersionRecords } from '../mirror/providers/provider-records.ts'
+import {
+  type ChangedReleaseFile,
+  getLatestReleaseGeneration,
+  MAX_OUTDATED_CHECKSUM_FILES,
+} from '../mirror/providers/release-growth.ts'
+import {
+  getAllChecksumFileDigests,
+  getVerificationFileDigests,
+  type ReleasePackage,
+  ReleaseRecord,
+} from '../mirror/providers/release-record.ts'
+import type { ReleaseToAdopt } from '../mirror/providers/release-recorder.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import { PurgedAt } from './purged-at.ts'
+import { PurgedAtSchema } from './purged-at.ts'
 
 /** A frozen release in the bucket. It only grows, unless an operator replaces it. */
-export const SharedRelease = z.object({
+export const SharedReleaseRecord = z.object({
   /** Null once an operator has made the fleet forget the version. */
-  release: Release.nullable(),
+  release: ReleaseRecord.nullable(),
   /** SHA256SUMS, signatures and keys in base64, by digest. */
   evidence: z.record(z.string(), z.string()),
   /** By `OS_ARCH`. `fetched`: a replica has it. `stored`: the bucket has it too. `purged`: replicas must remove it. */
@@ -30,35 +39,43 @@ export const SharedRelease = z.object({
   overrules: z.boolean(),
   /** While `release` is null, replicas discard pinned copies too. Older replicas ignore it. */
   overrulesPins: z.boolean().optional(),
-  purgedAt: PurgedAt,
+  purgedAt: PurgedAtSchema,
 })
-export type SharedRelease = z.infer<typeof SharedRelease>
+export type SharedReleaseRecord = z.infer<typeof SharedReleaseRecord>
 
 /** The record of a version that an operator made the fleet forget. */
-export const FORGOTTEN_RELEASE: SharedRelease = { release: null, evidence: {}, archives: {}, overrules: true }
+export const FORGOTTEN_RELEASE_RECORD: SharedReleaseRecord = {
+  release: null,
+  evidence: {},
+  archives: {},
+  overrules: true,
+}
 
 /** The key prefix of a provider's releases in the bucket. */
-export function releasesKey({ hostname, namespace, type }: ProviderAddress): RecordKey {
+export function sharedReleaseKeyPrefix({ hostname, namespace, type }: ProviderAddress): RecordKey {
   return ['releases', hostname, namespace, type]
 }
 
 /** The key of a release in the bucket. */
 export function sharedReleaseKey({ address, version }: ReleaseId): RecordKey {
-  return [...releasesKey(address), version]
+  return [...sharedReleaseKeyPrefix(address), version]
 }
 
 /** The platforms whose archive is in the bucket, as `OS_ARCH`. */
-export function storedPlatforms({ archives }: SharedRelease): string[] {
+export function getPlatformsInBucket({ archives }: SharedReleaseRecord): string[] {
   return Object.keys(archives).filter((name) => archives[name]?.state === 'stored')
 }
 
 /** True if an operator has purged a package, and no replica has fetched it since. */
-export function isPurged(shared: SharedRelease | undefined, { platform }: PackageId): boolean {
+export function isPackagePurged(shared: SharedReleaseRecord | undefined, { platform }: PackageId): boolean {
   return shared?.release === null || shared?.archives[formatPlatform(platform)]?.state === 'purged'
 }
 
 /** Finds a file whose digest at this replica differs from the fleet's. */
-export function findConflict(cached: CachedVersion, { release }: SharedRelease): ChangedFile | undefined {
+export function findDigestConflict(
+  cached: ProviderVersionRecords,
+  { release }: SharedReleaseRecord,
+): ChangedReleaseFile | undefined {
   const files = new Map(release?.files.map(({ filename, digest }) => [filename, digest]))
   const packages = [...Object.entries(cached.release?.platforms ?? {}), ...cached.archives]
   return [
@@ -79,19 +96,22 @@ export function findConflict(cached: CachedVersion, { release }: SharedRelease):
  * True if an operator replaced or removed the release that this replica has frozen. Each generation has its own
  * `firstSeenAt`.
  */
-export function isOverruled(cached: CachedVersion, shared: SharedRelease): boolean {
+export function isOverruledByOperator(cached: ProviderVersionRecords, shared: SharedReleaseRecord): boolean {
   if (cached.frozen === undefined || !shared.overrules) return false
   return (
     shared.release === null ||
     cached.release?.firstSeenAt !== shared.release.firstSeenAt ||
-    findConflict(cached, shared) !== undefined
+    findDigestConflict(cached, shared) !== undefined
   )
 }
 
 /** Merges this replica's record (`own`) into the bucket's. Undefined if that adds nothing. They must not conflict. */
-export function growShared(shared: SharedRelease, own: SharedRelease): SharedRelease | undefined {
+export function mergeSharedRelease(
+  shared: SharedReleaseRecord,
+  own: SharedReleaseRecord,
+): SharedReleaseRecord | undefined {
   const release = shared.release && own.release ? mergeReleases(shared.release, own.release) : own.release
-  const referenced: ReadonlySet<string> = release === null ? new Set() : evidenceOf(release)
+  const referenced: ReadonlySet<string> = release === null ? new Set() : getVerificationFileDigests(release)
   const evidence = Object.entries({ ...own.evidence, ...shared.evidence }).filter(([digest]) => referenced.has(digest))
   const merged = {
     ...shared,
@@ -103,16 +123,19 @@ export function growShared(shared: SharedRelease, own: SharedRelease): SharedRel
 }
 
 /** Decides how this replica records the fleet's release. Undefined if it keeps a conflicting frozen copy. */
-export function planAdoption(cached: CachedVersion, shared: SharedRelease): Adoption | undefined {
+export function planReleaseAdoption(
+  cached: ProviderVersionRecords,
+  shared: SharedReleaseRecord,
+): ReleaseToAdopt | undefined {
   if (shared.release === null) return undefined
-  const overruled = isOverruled(cached, shared)
-  const replaces = overruled || findConflict(cached, shared) !== undefined
+  const overruled = isOverruledByOperator(cached, shared)
+  const replaces = overruled || findDigestConflict(cached, shared) !== undefined
   if (replaces && !overruled && cached.frozen !== undefined) return undefined
   const content =
     replaces || cached.release === undefined ? shared.release : mergeReleases(cached.release, shared.release)
-  const generation = replaces ? lastGeneration(cached) + 1 : Math.max(1, lastGeneration(cached))
+  const generation = replaces ? getLatestReleaseGeneration(cached) + 1 : Math.max(1, getLatestReleaseGeneration(cached))
   const release = { ...content, generation, firstSeenAt: shared.release.firstSeenAt }
-  const evidence = [...evidenceOf(release)].flatMap((digest) => {
+  const evidence = [...getVerificationFileDigests(release)].flatMap((digest) => {
     const text = shared.evidence[digest]
     return text === undefined ? [] : [[digest, Buffer.from(text, 'base64')] as const]
   })
@@ -123,16 +146,18 @@ export function planAdoption(cached: CachedVersion, shared: SharedRelease): Adop
  * Adds to `base` what only `other` has. The checksum files of both stay known, because clients may have metadata from
  * either.
  */
-function mergeReleases(base: Release, other: Release): Release {
+function mergeReleases(base: ReleaseRecord, other: ReleaseRecord): ReleaseRecord {
   const platforms = { ...base.platforms }
   for (const [name, published] of Object.entries(other.platforms)) {
     if (authenticationStrength(published) > authenticationStrength(platforms[name])) platforms[name] = published
   }
   const files = new Map([...base.files, ...other.files].map((file) => [file.filename, file]))
   const joined = { ...base, platforms, files: [...files.values()], complete: base.complete || other.complete }
-  const known = new Set([base, other].flatMap((each) => [...(each.outdatedChecksums ?? []), ...allChecksums(each)]))
-  for (const current of allChecksums(joined)) known.delete(current)
-  const outdatedChecksums = [...known].slice(-MAX_OUTDATED)
+  const known = new Set(
+    [base, other].flatMap((each) => [...(each.outdatedChecksums ?? []), ...getAllChecksumFileDigests(each)]),
+  )
+  for (const current of getAllChecksumFileDigests(joined)) known.delete(current)
+  const outdatedChecksums = [...known].slice(-MAX_OUTDATED_CHECKSUM_FILES)
   return outdatedChecksums.length === 0 ? joined : { ...joined, outdatedChecksums }
 }
 

@@ -2,19 +2,19 @@ import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
-import { type CacheResult, type Call, currentUntil } from '../mirror/call.ts'
-import { chooseFailure } from '../mirror/fleet-failure.ts'
-import type { FleetReleases } from '../mirror/providers/provider-fleet.ts'
+import { addValidityDeadline, type CacheResult, type RequestContext } from '../mirror/call.ts'
+import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
+import type { FleetReleaseSync } from '../mirror/providers/provider-fleet.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
-import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
+import type { ReleaseBucketSync, ReleaseBucketSyncParts } from './release-sync.ts'
 
 /**
  * Decides when a metadata request needs the bucket, and how long it waits. A frozen release needs the bucket only if
  * its origin is sealed.
  */
-export class SharedReleases implements FleetReleases {
-  readonly #parts: ReleaseSyncParts
-  readonly #sync: ReleaseSync
+export class FleetReleaseLookup implements FleetReleaseSync {
+  readonly #parts: ReleaseBucketSyncParts
+  readonly #sync: ReleaseBucketSync
   readonly #pulls = new SingleFlight<boolean>()
   readonly #recent: LRUCache<string, true>
   readonly #invalidated = new LRUCache<string, true>({ max: 1_000 })
@@ -23,13 +23,17 @@ export class SharedReleases implements FleetReleases {
   /** How many exchanges run or wait, by release. */
   readonly #exchanges = new Map<string, number>()
 
-  constructor(parts: ReleaseSyncParts, sync: ReleaseSync) {
+  constructor(parts: ReleaseBucketSyncParts, sync: ReleaseBucketSync) {
     this.#parts = parts
     this.#sync = sync
     this.#recent = new LRUCache({ max: 1_000, ttl: Math.ceil(parts.store.timing.syncEvery) })
   }
 
-  async syncAndLookUp<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>> {
+  async syncAndLookUp<T>(
+    id: ReleaseId,
+    call: RequestContext,
+    lookUp: () => Promise<CacheResult<T>>,
+  ): Promise<CacheResult<T>> {
     const { providerStore, store, sources } = this.#parts
     const name = formatReleaseName(id)
     const { release, frozen } = await providerStore.find(id)
@@ -49,16 +53,16 @@ export class SharedReleases implements FleetReleases {
       // The bucket is the last chance now, so it gets the rest of the time.
       const isShared = await store.waits
         .withTimeout(call.deadline.remainingMs(), () => this.#pull(id))
-        .catch((failure: unknown) => Promise.reject(chooseFailure(error, failure)))
+        .catch((failure: unknown) => Promise.reject(chooseOriginOrBucketError(error, failure)))
       if (!isShared) throw error
-      return currentUntil(until, await lookUp())
+      return addValidityDeadline(until, await lookUp())
     }
-    if (wasRead || (isFrozen && !needsBucket)) return currentUntil(until, first)
+    if (wasRead || (isFrozen && !needsBucket)) return addValidityDeadline(until, first)
     // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
     const late = await store.waits
       .retryWithin(() => this.#pull(id), call.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
-    if (!isBucketFailure(late)) return currentUntil(until, late ? await lookUp() : first)
+    if (!isBucketFailure(late)) return addValidityDeadline(until, late ? await lookUp() : first)
     this.#unread.set(name, true)
     return { value: first.value, outcome: 'stale', reason: late }
   }

@@ -2,32 +2,32 @@ import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
 import type { Log } from '../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import { readStoredRecord, sha256 } from '../cache/stored-record.ts'
-import { recordKey } from '../mirror/repositories/frozen-tags.ts'
-import { NewAddress } from '../mirror/repositories/renames.ts'
+import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import { readStoredRecord, storedSha256Schema } from '../cache/stored-record.ts'
+import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
+import { renamedRepositoryAddressSchema } from '../mirror/repositories/renames.ts'
 import type { RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
 import type { RecordStore } from '../store/record-store.ts'
-import type { ReleaseTags } from '../upstream/repository-copies.ts'
+import type { ReleaseTagCommits } from '../upstream/repository-copies.ts'
 
 /** Random ids of the last purge, and of the last one that also forgot the tags. */
 const PurgeIdsSchema = z.object({ purged: z.string().optional(), forgotten: z.string().optional() })
 /** Where a replica records the purges that it has carried out. */
 const PURGES_DIRECTORY = 'git-purges'
 
-export const GIT_TOPIC = 'git'
+export const GIT_CHANGE_FEED_TOPIC = 'git'
 
 /** A git repository's record in the bucket. */
-export const SharedRepository = PurgeIdsSchema.extend({
+export const SharedRepositoryRecord = PurgeIdsSchema.extend({
   format: z.literal(1),
   releases: z.record(z.string(), z.string()),
   /** Tags whose commits an operator chose. Only these overrule what a replica has frozen. */
   accepted: z.array(z.string()),
-  renamedTo: NewAddress.optional(),
+  renamedTo: renamedRepositoryAddressSchema.optional(),
   bundle: z
     .object({
-      digest: sha256,
+      digest: storedSha256Schema,
       size: z.number(),
       head: z.string().optional(),
       seenAt: z.number().optional(),
@@ -40,16 +40,16 @@ export const SharedRepository = PurgeIdsSchema.extend({
     })
     .optional(),
 })
-export type SharedRepository = z.infer<typeof SharedRepository>
+export type SharedRepositoryRecord = z.infer<typeof SharedRepositoryRecord>
 
 /** Stands in for a repository that has no record in the bucket. */
-export const UNKNOWN: SharedRepository = { format: 1, releases: {}, accepted: [] }
+export const EMPTY_REPOSITORY_RECORD: SharedRepositoryRecord = { format: 1, releases: {}, accepted: [] }
 
-export interface FleetSourceParts extends RepositorySourceParts {
-  readonly store: SharedStore
+export interface FleetRepositorySourceParts extends RepositorySourceParts {
+  readonly store: FleetStore
   /** The records of this replica. */
   readonly records: RecordStore
-  readonly pins: Pick<PinnedSets, 'isPinned'>
+  readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -58,15 +58,18 @@ export interface FleetSourceParts extends RepositorySourceParts {
  * The frozen tags of a fleet. The first replica to fetch a tag decides its commit. Every method makes one attempt, and
  * throws MirrorError `BUCKET_*` or `STORAGE_*`.
  */
-export class SharedTags {
-  readonly #parts: FleetSourceParts
+export class SharedGitTagStore {
+  readonly #parts: FleetRepositorySourceParts
 
-  constructor(parts: FleetSourceParts) {
+  constructor(parts: FleetRepositorySourceParts) {
     this.#parts = parts
   }
 
-  async read(address: RepositoryAddress): Promise<SharedRepository> {
-    return (await this.#parts.store.records.read(recordKey(address), SharedRepository)) ?? UNKNOWN
+  async read(address: RepositoryAddress): Promise<SharedRepositoryRecord> {
+    return (
+      (await this.#parts.store.records.read(getRepositoryRecordKey(address), SharedRepositoryRecord)) ??
+      EMPTY_REPOSITORY_RECORD
+    )
   }
 
   /** The paths of the repositories of a host that have records. */
@@ -76,33 +79,40 @@ export class SharedTags {
 
   /** Records where the origin redirects to, for replicas that cannot query it. */
   async rename(address: RepositoryAddress, renamedTo: RepositoryAddress | undefined): Promise<void> {
-    const change = (current = UNKNOWN): SharedRepository => ({ ...current, renamedTo })
-    await this.#parts.store.records.update(recordKey(address), SharedRepository, change)
+    const change = (current = EMPTY_REPOSITORY_RECORD): SharedRepositoryRecord => ({ ...current, renamedTo })
+    await this.#parts.store.records.update(getRepositoryRecordKey(address), SharedRepositoryRecord, change)
   }
 
   /** Adds the tags that the bucket lacks, and replaces `accepted`. `seen` is the record that the update began with. */
   async add(
     address: RepositoryAddress,
-    proposed: ReleaseTags,
-    { seen, accepted }: { seen: SharedRepository; accepted: string | undefined },
-  ): Promise<SharedRepository> {
+    proposed: ReleaseTagCommits,
+    { seen, accepted }: { seen: SharedRepositoryRecord; accepted: string | undefined },
+  ): Promise<SharedRepositoryRecord> {
     const chosen = Object.fromEntries([...proposed].filter(([tag]) => tag === accepted))
-    const change = (current = UNKNOWN): SharedRepository | undefined => {
+    const change = (current = EMPTY_REPOSITORY_RECORD): SharedRepositoryRecord | undefined => {
       // Tags that an operator has just forgotten must not come back.
-      if (current !== UNKNOWN && current.forgotten !== seen.forgotten) return undefined
-      if (accepted === undefined && hasAll(current, proposed)) return undefined
+      if (current !== EMPTY_REPOSITORY_RECORD && current.forgotten !== seen.forgotten) return undefined
+      if (accepted === undefined && hasAllReleaseTags(current, proposed)) return undefined
       const releases = { ...Object.fromEntries(proposed), ...current.releases, ...chosen }
       return { ...current, releases, accepted: [...new Set([...current.accepted, ...Object.keys(chosen)])] }
     }
     const options = { repair: accepted !== undefined }
-    return (await this.#parts.store.records.update(recordKey(address), SharedRepository, change, options)) ?? UNKNOWN
+    return (
+      (await this.#parts.store.records.update(
+        getRepositoryRecordKey(address),
+        SharedRepositoryRecord,
+        change,
+        options,
+      )) ?? EMPTY_REPOSITORY_RECORD
+    )
   }
 
   /**
    * The effective tags at this replica. Local tags win unless an operator accepted a change, so deleting the bucket's
    * record changes nothing here.
    */
-  async merge(address: RepositoryAddress, { releases, accepted }: SharedRepository): Promise<ReleaseTags> {
+  async merge(address: RepositoryAddress, { releases, accepted }: SharedRepositoryRecord): Promise<ReleaseTagCommits> {
     const own = [...(await this.#parts.tags.read(address))].filter(([tag]) => !accepted.includes(tag))
     return new Map([...Object.entries(releases), ...own])
   }
@@ -113,11 +123,11 @@ export class SharedTags {
    */
   async applyPurge(
     address: RepositoryAddress,
-    { purged, forgotten, bundle }: SharedRepository,
+    { purged, forgotten, bundle }: SharedRepositoryRecord,
   ): Promise<number | 'kept'> {
     const { records, space, tags, pins } = this.#parts
     if (purged === undefined) return 0
-    const key = recordKey(address, PURGES_DIRECTORY)
+    const key = getRepositoryRecordKey(address, PURGES_DIRECTORY)
     const done = await readStoredRecord(this.#parts, key, PurgeIdsSchema)
     if (done?.purged === purged) return 0
     const forgets = forgotten !== undefined && forgotten !== done?.forgotten
@@ -135,22 +145,23 @@ export class SharedTags {
  * @throws MirrorError `BUCKET_*`
  */
 export async function purgeSharedRepository(
-  { records, changes }: SharedStore,
+  { records, changes }: FleetStore,
   address: RepositoryAddress,
   forget: boolean,
-): Promise<{ record: SharedRepository; bundles: ReadonlySet<string> }> {
+): Promise<{ record: SharedRepositoryRecord; bundles: ReadonlySet<string> }> {
   const purged = randomUUID()
   const bundles = new Set<string>()
-  const change = ({ bundle, ...rest } = UNKNOWN): SharedRepository => {
+  const change = ({ bundle, ...rest } = EMPTY_REPOSITORY_RECORD): SharedRepositoryRecord => {
     if (bundle !== undefined) bundles.add(bundle.digest)
-    return forget ? { ...UNKNOWN, purged, forgotten: purged } : { ...rest, purged }
+    return forget ? { ...EMPTY_REPOSITORY_RECORD, purged, forgotten: purged } : { ...rest, purged }
   }
-  const write = () => records.update(recordKey(address), SharedRepository, change, { repair: forget })
-  const record = await changes.withAnnouncement(GIT_TOPIC, [formatRepositoryAddress(address)], write)
-  return { record: record ?? UNKNOWN, bundles }
+  const write = () =>
+    records.update(getRepositoryRecordKey(address), SharedRepositoryRecord, change, { repair: forget })
+  const record = await changes.withAnnouncement(GIT_CHANGE_FEED_TOPIC, [formatRepositoryAddress(address)], write)
+  return { record: record ?? EMPTY_REPOSITORY_RECORD, bundles }
 }
 
 /** True if the record has a commit for each of the tags. */
-export function hasAll({ releases }: SharedRepository, tags: ReleaseTags): boolean {
+export function hasAllReleaseTags({ releases }: SharedRepositoryRecord, tags: ReleaseTagCommits): boolean {
   return [...tags.keys()].every((tag) => Object.hasOwn(releases, tag))
 }

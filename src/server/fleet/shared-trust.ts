@@ -4,25 +4,25 @@ import {
   type ProviderAddress,
   parseProviderAddressText,
 } from '../../terraform/protocol/provider-address.ts'
-import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
-import { type Release, TrustRecord } from '../mirror/providers/release-record.ts'
-import type { ChangeFollower } from '../store/bucket/change-feed.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { ProviderStore } from '../mirror/providers/cached-providers.ts'
+import { ProviderTrustRecord, type ReleaseRecord } from '../mirror/providers/release-record.ts'
+import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
 /** Null once an operator has made the fleet forget the provider. */
-const SharedTrustSchema = TrustRecord.nullable()
+const SharedTrustSchema = ProviderTrustRecord.nullable()
 
 /**
  * Records which providers any replica has cached with a signature. No replica accepts an unsigned release of such a
  * provider. Every method throws MirrorError `BUCKET_*` and `STORAGE_*`.
  */
-export class SharedTrust implements ChangeFollower {
-  readonly #store: SharedStore
-  readonly #cachedProviders: CachedProviders
+export class SharedProviderTrust implements ChangeFeedFollower {
+  readonly #store: FleetStore
+  readonly #cachedProviders: ProviderStore
 
-  constructor(store: SharedStore, cachedProviders: CachedProviders) {
+  constructor(store: FleetStore, cachedProviders: ProviderStore) {
     this.#store = store
     this.#cachedProviders = cachedProviders
     store.changes.follow('trust', this)
@@ -39,7 +39,7 @@ export class SharedTrust implements ChangeFollower {
    * Call it before a release enters the bucket. A trust record can only make replicas stricter, so an invalid record is
    * replaced.
    */
-  async push(address: ProviderAddress, release: Release): Promise<void> {
+  async push(address: ProviderAddress, release: ReleaseRecord): Promise<void> {
     if (isUnsigned(release)) return
     const own = await this.#cachedProviders.findTrust(address)
     await this.#store.records.update(keyOf(address), SharedTrustSchema, (shared) => (shared ? undefined : own), {
@@ -48,7 +48,7 @@ export class SharedTrust implements ChangeFollower {
   }
 
   /** For a release that may have been accepted while the bucket was down. @throws MirrorError `SIGNATURE_REQUIRED` */
-  async assertAcceptable(address: ProviderAddress, release: Release): Promise<void> {
+  async assertAcceptable(address: ProviderAddress, release: ReleaseRecord): Promise<void> {
     if (!isUnsigned(release) || !(await this.#store.records.read(keyOf(address), SharedTrustSchema))) return
     const reason = 'it is not signed, but a replica has cached a signed version of this provider'
     throw new MirrorError('SIGNATURE_REQUIRED', `${release.address} ${release.version}: ${reason}; rejected`, {
@@ -73,12 +73,12 @@ export class SharedTrust implements ChangeFollower {
 
   async changedAll(): Promise<void> {
     for await (const address of this.#cachedProviders.records.providers())
-      await this.changed(formatProviderAddress(address)).catch(skipInvalid)
+      await this.changed(formatProviderAddress(address)).catch(skipInvalidRecord)
   }
 }
 
 /** Packages that an operator imported with a lock file need no signature. */
-function isUnsigned({ platforms }: Release): boolean {
+function isUnsigned({ platforms }: ReleaseRecord): boolean {
   return Object.values(platforms).every(
     ({ authentication }) => authentication.rule !== 'signed-checksums' && !('lockFile' in authentication),
   )

@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { z } from 'zod'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
-import type { Usage, Use } from '../cache/inventory/usage.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import type { ItemUsage, UsageTracker } from '../cache/inventory/usage.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
 /** The number of records, however many replicas come and go. It is part of the layout of the bucket. */
 const SHARDS = 16
@@ -24,16 +24,16 @@ type Shard = z.infer<typeof Shard>
 type Uses = Map<string, { lastUsedAt: number; hits: number }>
 
 /** How all replicas together have used each item. Each replica adds its new uses in batches. Times are the bucket's. */
-export class SharedUsage {
-  readonly #store: SharedStore
-  readonly #local: Pick<Usage, 'of' | 'top'>
-  readonly #serial = new SerialByKey()
+export class SharedUsageTracker {
+  readonly #store: FleetStore
+  readonly #local: Pick<UsageTracker, 'of' | 'top'>
+  readonly #serial = new KeyedMutex()
   /** These three maps are keyed by shard. `#batches` has the batches whose write is running or has failed. */
   readonly #unsent = new Map<string, Uses>()
   readonly #batches = new Map<string, { id: string; uses: Uses }>()
   #loaded: Map<string, { etag?: string; since: number; uses: Uses }> | undefined
 
-  constructor(store: SharedStore, local: Pick<Usage, 'of' | 'top' | 'useListeners'>) {
+  constructor(store: FleetStore, local: Pick<UsageTracker, 'of' | 'top' | 'useListeners'>) {
     this.#store = store
     this.#local = local
     local.useListeners.add((name, hits) => {
@@ -48,7 +48,7 @@ export class SharedUsage {
    * The usage as of `load`, plus this replica's newer uses. Never less than this replica's own count, which may predate
    * the records.
    */
-  of(name: string): Use {
+  of(name: string): ItemUsage {
     const shard = shardOf(name)
     const merged: Uses = new Map()
     for (const uses of [this.#loaded?.get(shard)?.uses, this.#batches.get(shard)?.uses, this.#unsent.get(shard)]) {
@@ -105,7 +105,7 @@ export class SharedUsage {
     for (const [shard, etag] of etags) {
       if (this.#loaded?.get(shard)?.etag === etag) continue
       const read = async () =>
-        this.#cacheShard(shard, await records.read(['usage', shard], Shard).catch(skipInvalid), etag)
+        this.#cacheShard(shard, await records.read(['usage', shard], Shard).catch(skipInvalidRecord), etag)
       await this.#serial.run(shard, read)
     }
   }

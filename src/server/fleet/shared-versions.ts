@@ -1,21 +1,21 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import type { z } from 'zod'
-import { each } from '../../base/concurrency/each.ts'
+import { forEachConcurrently } from '../../base/concurrency/each.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { MirrorError } from '../../base/errors.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { Call } from '../mirror/call.ts'
-import type { FleetVersions } from '../mirror/fleet-versions.ts'
-import { asBucketFailure } from '../store/bucket/bucket.ts'
-import { type ListedRecord, skipInvalid } from '../store/bucket/signed-records.ts'
+import type { RequestContext } from '../mirror/call.ts'
+import type { FleetVersionSource } from '../mirror/fleet-versions.ts'
+import { catchBucketFailure } from '../store/bucket/bucket.ts'
+import { type ListedBucketRecord, skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'
 
 const CONCURRENT_READS = 16
 
 /** Where the versions of a provider or module are in the bucket. */
-export interface VersionSource<Address, Entry> {
+export interface BucketVersionSource<Address, Entry> {
   keyOf(address: Address): RecordKey
   /** Reads back an entry that was saved as JSON. */
   readonly schema: z.ZodType<Entry>
@@ -24,19 +24,19 @@ export interface VersionSource<Address, Entry> {
 }
 
 /** Lists the versions that any replica has cached. A version counts only after its record was verified. */
-export class SharedVersions<Address extends { readonly hostname: string }, Entry>
-  implements FleetVersions<Address, Entry>
+export class SharedVersionLists<Address extends { readonly hostname: string }, Entry>
+  implements FleetVersionSource<Address, Entry>
 {
   readonly #parts: FleetParts
-  readonly #source: VersionSource<Address, Entry>
+  readonly #source: BucketVersionSource<Address, Entry>
   readonly #lists = new LRUCache<string, { at: number; entries: Entry[] }>({ max: 2_000 })
   /** By name and ETag. */
   readonly #entries = new LRUCache<string, { entry: Entry | undefined }>({ max: 10_000 })
-  readonly #names = new LRUCache<string, { at: number; names: ListedRecord[] }>({ max: 2_000 })
+  readonly #names = new LRUCache<string, { at: number; names: ListedBucketRecord[] }>({ max: 2_000 })
   readonly #listings = new SingleFlight<void>()
   readonly #loads = new SingleFlight<Entry[]>()
 
-  constructor(parts: FleetParts, source: VersionSource<Address, Entry>) {
+  constructor(parts: FleetParts, source: BucketVersionSource<Address, Entry>) {
     this.#parts = parts
     this.#source = source
   }
@@ -45,7 +45,11 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     return this.#parts.store.timing.syncEvery
   }
 
-  async unlisted(address: Address, listed: readonly { version: Version }[], { deadline }: Call): Promise<Entry[]> {
+  async unlisted(
+    address: Address,
+    listed: readonly { version: Version }[],
+    { deadline }: RequestContext,
+  ): Promise<Entry[]> {
     const { waits } = this.#parts.store
     const key = this.#source.keyOf(address)
     const name = key.join('/')
@@ -62,13 +66,13 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
       await this.#readEntries(findOthers())
     }
     if (isOld() || findOthers().some((other) => !this.#entries.has(entryCacheKey(other))))
-      await waits.retryWithin(update, deadline.remainingMs()).catch(asBucketFailure)
+      await waits.retryWithin(update, deadline.remainingMs()).catch(catchBucketFailure)
     return findOthers().flatMap((other) => this.#entries.get(entryCacheKey(other))?.entry ?? [])
   }
 
   async all(
     address: Address,
-    { call, hasOwn }: { call: Call; hasOwn: boolean },
+    { call, hasOwn }: { call: RequestContext; hasOwn: boolean },
   ): Promise<{ entries: Entry[]; failure?: MirrorError }> {
     const { store, sources } = this.#parts
     const key = this.#source.keyOf(address)
@@ -83,7 +87,7 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
       return { entries: await (hasFallback ? store.waits.retryWithin(load, ms) : store.waits.withTimeout(ms, load)) }
     } catch (error) {
       if (isRequired) throw error
-      return { entries: last ?? [], failure: asBucketFailure(error) }
+      return { entries: last ?? [], failure: catchBucketFailure(error) }
     }
   }
 
@@ -114,23 +118,27 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     }).done
   }
 
-  async #list(key: RecordKey): Promise<ListedRecord[]> {
+  async #list(key: RecordKey): Promise<ListedBucketRecord[]> {
     const { store, isUnpublished } = this.#parts
-    const [address, listed] = [key.slice(1).join('/'), [] as ListedRecord[]]
+    const [address, listed] = [key.slice(1).join('/'), [] as ListedBucketRecord[]]
     for (const record of await store.records.list(key))
       if (!(await isUnpublished(`${address} ${record.key.at(-1)}`))) listed.push(record)
     return listed
   }
 
-  async #readEntries(records: readonly ListedRecord[]): Promise<Entry[]> {
-    const found = new Map<ListedRecord, Entry | undefined>()
-    await each(records, { concurrency: CONCURRENT_READS, signal: this.#parts.shutdown }, async (listed) => {
-      const known = this.#entries.get(entryCacheKey(listed)) ?? {
-        entry: await this.#source.describe(listed.key).catch(skipInvalid),
-      }
-      this.#entries.set(entryCacheKey(listed), known)
-      found.set(listed, known.entry)
-    })
+  async #readEntries(records: readonly ListedBucketRecord[]): Promise<Entry[]> {
+    const found = new Map<ListedBucketRecord, Entry | undefined>()
+    await forEachConcurrently(
+      records,
+      { concurrency: CONCURRENT_READS, signal: this.#parts.shutdown },
+      async (listed) => {
+        const known = this.#entries.get(entryCacheKey(listed)) ?? {
+          entry: await this.#source.describe(listed.key).catch(skipInvalidRecord),
+        }
+        this.#entries.set(entryCacheKey(listed), known)
+        found.set(listed, known.entry)
+      },
+    )
     return records.flatMap((listed) => found.get(listed) ?? [])
   }
 }
@@ -139,6 +147,6 @@ function metadataCacheKey(key: RecordKey): string {
   return `fleet-versions ${key.join('/')}`
 }
 
-function entryCacheKey({ key, etag }: ListedRecord): string {
+function entryCacheKey({ key, etag }: ListedBucketRecord): string {
   return `${key.join('/')} ${etag}`
 }

@@ -2,17 +2,17 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { LRUCache } from 'lru-cache'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
-import type { Gate } from '../access/gate.ts'
-import { acceptsOnlyH1 } from './requests/client-program.ts'
-import { mayHaveCredentials } from './requests/credentials.ts'
+import type { AccessGate } from '../access/gate.ts'
+import { acceptsOnlyH1Hashes } from './requests/client-program.ts'
+import { urlMayHaveCredentials } from './requests/credentials.ts'
 import { nextRequestId } from './requests/request-id.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
-import { type HotDocuments, keyOf } from './responses/hot-documents.ts'
-import { type Accepted, acceptedBy } from './responses/rendered-document.ts'
-import { WriteBatch } from './responses/write-batch.ts'
+import { getResponseCacheKey, type HotResponseCache } from './responses/hot-documents.ts'
+import { type NegotiationHeaders, parseNegotiationHeaders } from './responses/rendered-document.ts'
+import { SocketWriteBatch } from './responses/write-batch.ts'
 
 /** A request whose exact bytes were seen before. */
-interface KnownRequest extends Accepted {
+interface KnownRequest extends NegotiationHeaders {
   readonly key: string
   /** The view in `key`. */
   readonly viewId: string
@@ -36,18 +36,23 @@ const GRACE_MS = 1_000
  * In any other case it hands the connection over to Node permanently: a partial request, pipelined requests, a response
  * that is no longer cached, or a client that does not read its responses.
  */
-export class ConnectionFront {
-  readonly #responseCache: HotDocuments
-  readonly #gate: () => Gate
+export class SocketFastPath {
+  readonly #responseCache: HotResponseCache
+  readonly #gate: () => AccessGate
   readonly #proxies: () => TrustedProxies
   readonly #idleMs: number
-  readonly #writes = new WriteBatch()
+  readonly #writes = new SocketWriteBatch()
   readonly #known = new LRUCache<string, KnownRequest>({ maxSize: MAX_BYTES })
   /** The bytes with which each connection was handed over, until Node has parsed them. */
   readonly #handedOver = new WeakMap<Socket, string>()
 
   /** `idleMs`: how long clients may expect an idle connection to stay open. */
-  constructor(parts: { responseCache: HotDocuments; gate: () => Gate; proxies: () => TrustedProxies; idleMs: number }) {
+  constructor(parts: {
+    responseCache: HotResponseCache
+    gate: () => AccessGate
+    proxies: () => TrustedProxies
+    idleMs: number
+  }) {
     this.#responseCache = parts.responseCache
     this.#gate = parts.gate
     this.#proxies = parts.proxies
@@ -106,10 +111,16 @@ export class ConnectionFront {
     this.#handedOver.delete(incoming.socket)
     const { method, httpVersion, headers } = incoming
     if (method !== 'GET' || httpVersion !== '1.1' || !/^keep-alive$/i.test(headers.connection ?? 'keep-alive')) return
-    if (EXCLUDED_HEADERS.some((name) => headers[name] !== undefined) || acceptsOnlyH1(headers['user-agent'])) return
+    if (EXCLUDED_HEADERS.some((name) => headers[name] !== undefined) || acceptsOnlyH1Hashes(headers['user-agent']))
+      return
     const view = this.#gate().anonymous?.view
-    if (view === undefined || mayHaveCredentials(incoming.url ?? '')) return
-    const known = { ...acceptedBy(incoming), key: keyOf(view, incoming), viewId: view.id, headers }
+    if (view === undefined || urlMayHaveCredentials(incoming.url ?? '')) return
+    const known = {
+      ...parseNegotiationHeaders(incoming),
+      key: getResponseCacheKey(view, incoming),
+      viewId: view.id,
+      headers,
+    }
     this.#known.set(text, known, { size: 3 * text.length + 256 })
   }
 }

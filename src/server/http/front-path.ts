@@ -1,19 +1,19 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
-import type { View } from '../mirror/view.ts'
-import { acceptsOnlyH1 } from './requests/client-program.ts'
+import type { CallerView } from '../mirror/view.ts'
+import { acceptsOnlyH1Hashes } from './requests/client-program.ts'
 import { nextRequestId } from './requests/request-id.ts'
-import { type HotDocuments, keyOf } from './responses/hot-documents.ts'
-import { acceptedBy } from './responses/rendered-document.ts'
+import { getResponseCacheKey, type HotResponseCache } from './responses/hot-documents.ts'
+import { parseNegotiationHeaders } from './responses/rendered-document.ts'
 
 /** Node lowercases header names. */
 const HOPS = HOPS_HEADER.toLowerCase()
 
 /** Serves a request if it can do so immediately. Otherwise it does nothing and returns false, and the app responds. */
-export type FrontPath = (
+export type RequestFastPath = (
   incoming: IncomingMessage,
   outgoing: ServerResponse,
-  view: View,
+  view: CallerView,
   client: string | undefined,
 ) => boolean
 
@@ -21,12 +21,12 @@ export type FrontPath = (
  * Serves recently rendered metadata responses synchronously, before the request reaches the app. The response is always
  * the one that the app would send. See `CacheResult.isCurrent`.
  */
-export function createFrontPath(responseCache: HotDocuments): FrontPath {
+export function createRequestFastPath(responseCache: HotResponseCache): RequestFastPath {
   return (incoming, outgoing, view, client) => {
     const { method, headers } = incoming
     // Only the app detects loops between mirrors, and makes sure that there are hashes for old clients.
-    if (method !== 'GET' || headers[HOPS] !== undefined || acceptsOnlyH1(headers['user-agent'])) return false
-    const variant = responseCache.find(keyOf(view, incoming), acceptedBy(incoming))
+    if (method !== 'GET' || headers[HOPS] !== undefined || acceptsOnlyH1Hashes(headers['user-agent'])) return false
+    const variant = responseCache.find(getResponseCacheKey(view, incoming), parseNegotiationHeaders(incoming))
     if (variant === undefined) return false
     const id = nextRequestId()
     outgoing.writeHead(variant.status, [...variant.headers, id])

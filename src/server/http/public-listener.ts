@@ -1,15 +1,15 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { Hono } from 'hono'
-import { overloaded } from '../../base/concurrency/budget.ts'
+import { createOverloadedError } from '../../base/concurrency/budget.ts'
 import type { MirrorError } from '../../base/errors.ts'
-import type { Caller, Gate } from '../access/gate.ts'
-import type { ConnectionFront } from './connection-front.ts'
-import type { FrontPath } from './front-path.ts'
-import { createDispatch, type RequestListenerParts } from './request-listener.ts'
-import { takeCredentials } from './requests/credentials.ts'
-import { beginExchange, type Exchange, type HttpEnv } from './requests/exchange.ts'
-import { isForwardedFrom, type TrustedProxies } from './requests/trusted-proxies.ts'
-import { INSTALLER_PATH } from './routes/installer-routes.ts'
+import type { AccessGate, RequestCaller } from '../access/gate.ts'
+import type { SocketFastPath } from './connection-front.ts'
+import type { RequestFastPath } from './front-path.ts'
+import { createRequestDispatcher, type RequestListenerParts } from './request-listener.ts'
+import { extractRequestCredentials } from './requests/credentials.ts'
+import { beginHttpExchange, type HonoNodeEnv, type HttpExchange } from './requests/exchange.ts'
+import { matchesForwardedHost, type TrustedProxies } from './requests/trusted-proxies.ts'
+import { INSTALLER_PATH_PATTERN } from './routes/installer-routes.ts'
 
 /**
  * Paths that clients and load balancers need before they have credentials. Installers also fetch the vendors' keys
@@ -23,7 +23,7 @@ const SIGN_IN_PATH = /^\/(?:sso|sign-out|callback)(?:\?|$)/
 
 /** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
 export interface PublicListenerParts extends Pick<RequestListenerParts, 'recorder'> {
-  readonly gate: () => Gate
+  readonly gate: () => AccessGate
   readonly proxies: () => TrustedProxies
   /** Why a request is rejected, no matter who sends it. */
   readonly findRejection: (incoming: IncomingMessage) => MirrorError | undefined
@@ -34,16 +34,19 @@ export interface PublicListenerParts extends Pick<RequestListenerParts, 'recorde
   readonly maxRequests?: number
   readonly publicUrl?: string | undefined
   /** Responds to browsers that were denied access. See `createAccessDeniedApp`. */
-  readonly denialApp?: Pick<Hono<HttpEnv>, 'fetch'>
-  readonly requestFastPath?: FrontPath
-  readonly socketFastPath?: ConnectionFront
+  readonly denialApp?: Pick<Hono<HonoNodeEnv>, 'fetch'>
+  readonly requestFastPath?: RequestFastPath
+  readonly socketFastPath?: SocketFastPath
 }
 
 /**
  * The request listener for clients. It identifies the caller first, so that no route can forget to. Then it serves a
  * repeated request from the fast path, or passes the request to the app.
  */
-export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: PublicListenerParts): RequestListener {
+export function createPublicListener(
+  app: Pick<Hono<HonoNodeEnv>, 'fetch'>,
+  parts: PublicListenerParts,
+): RequestListener {
   const {
     recorder,
     proxies,
@@ -52,14 +55,15 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
     socketFastPath,
     maxRequests = Number.POSITIVE_INFINITY,
   } = parts
-  const dispatch = createDispatch(app, recorder)
-  const dispatchDenial = parts.denialApp && createDispatch(parts.denialApp, recorder)
+  const dispatch = createRequestDispatcher(app, recorder)
+  const dispatchDenial = parts.denialApp && createRequestDispatcher(parts.denialApp, recorder)
   let running = 0
   const onEnd = (): void => void running--
 
   const admit = ({ url = '' }: IncomingMessage, outgoing: ServerResponse): MirrorError | undefined => {
     if (OPEN_PATH.test(url) || url === '/metrics') return undefined
-    if (running >= maxRequests) return overloaded(`requests (${maxRequests} at a time, half of listen.maxConnections)`)
+    if (running >= maxRequests)
+      return createOverloadedError(`requests (${maxRequests} at a time, half of listen.maxConnections)`)
     running++
     outgoing.once('close', onEnd)
     return undefined
@@ -69,15 +73,15 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
   const respond = (
     incoming: IncomingMessage,
     outgoing: ServerResponse,
-    callerOrError: Caller | Error | undefined,
-    auth?: Exchange['auth'],
+    callerOrError: RequestCaller | Error | undefined,
+    auth?: HttpExchange['auth'],
   ) => {
     const client = proxies().getClientAddress(incoming.socket.remoteAddress, incoming.headers)
     const caller = callerOrError instanceof Error ? undefined : callerOrError
     // A signed link grants no access to metadata.
     const view = caller?.assertScope === undefined ? caller?.view : undefined
     if (view !== undefined && requestFastPath?.(incoming, outgoing, view, client)) return
-    const exchange = Object.assign(beginExchange(incoming, outgoing, client), { caller, auth })
+    const exchange = Object.assign(beginHttpExchange(incoming, outgoing, client), { caller, auth })
     Object.assign(exchange.fields, caller?.fields)
     if (callerOrError instanceof Error && dispatchDenial && incoming.headers.accept?.includes('text/html')) {
       Object.assign(exchange, { error: callerOrError, route: 'refused' })
@@ -93,16 +97,16 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
   return (incoming, outgoing) => {
     const gate = parts.gate()
     // Links and response cache keys depend on `Host`, so first restore a `Host` that a trusted proxy replaced.
-    const isForwarded = publicUrl !== null && isForwardedFrom(publicUrl, incoming.headers)
+    const isForwarded = publicUrl !== null && matchesForwardedHost(publicUrl, incoming.headers)
     const isTrusted = isForwarded && proxies().has(incoming.socket.remoteAddress)
     if (isTrusted) incoming.headers.host = publicUrl.host
     // Otherwise the response for an untrusted peer would be replayed to a trusted proxy that sends the same bytes.
     if (isTrusted || !isForwarded) socketFastPath?.learn(incoming)
     if (gate.identify === undefined) return respond(incoming, outgoing, gate.anonymous)
-    const credentials = takeCredentials(incoming)
+    const credentials = extractRequestCredentials(incoming)
     const auth = { hasPathToken: credentials.pathToken !== undefined }
     const { url = '' } = incoming
-    if (OPEN_PATH.test(url) || INSTALLER_PATH.test(url) || SIGN_IN_PATH.test(url))
+    if (OPEN_PATH.test(url) || INSTALLER_PATH_PATTERN.test(url) || SIGN_IN_PATH.test(url))
       return respond(incoming, outgoing, undefined, auth)
     const callerOrError = attempt(() => gate.identify?.(credentials))
     if (!(callerOrError instanceof Promise)) return respond(incoming, outgoing, callerOrError, auth)

@@ -2,15 +2,15 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
-import { isGit } from './requests/client-program.ts'
-import { beginExchange, type Exchange, exchangeOf, type HttpEnv } from './requests/exchange.ts'
-import { findHostility } from './requests/hostile-target.ts'
-import type { RequestAccount } from './requests/request-account.ts'
+import { isGitUserAgent } from './requests/client-program.ts'
+import { beginHttpExchange, getHttpExchange, type HonoNodeEnv, type HttpExchange } from './requests/exchange.ts'
+import { findMaliciousUrlReason } from './requests/hostile-target.ts'
+import type { RequestRecorder } from './requests/request-account.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
-import { errorResponse } from './responses/error-response.ts'
+import { toErrorResponse } from './responses/error-response.ts'
 
 export interface RequestListenerParts {
-  readonly recorder: Pick<RequestAccount, 'end'>
+  readonly recorder: Pick<RequestRecorder, 'end'>
   /**
    * Returns the error with which to reject a request before its path is parsed. Must not throw. The default rejects
    * malicious URLs, and methods other than GET and HEAD.
@@ -24,13 +24,13 @@ export interface RequestListenerParts {
  * Wraps an app in a Node request listener. It rejects malicious requests before their path is parsed, and logs and
  * counts every request.
  */
-export function createRequestListener<Env extends HttpEnv>(
+export function createRequestListener<Env extends HonoNodeEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
-  { recorder, proxies, findRejection = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
+  { recorder, proxies, findRejection = (incoming) => findPublicRequestError(incoming) }: RequestListenerParts,
 ): RequestListener {
-  const dispatch = createDispatch(app, recorder)
+  const dispatch = createRequestDispatcher(app, recorder)
   return (incoming, outgoing) => {
-    beginExchange(incoming, outgoing, proxies?.().getClientAddress(incoming.socket.remoteAddress, incoming.headers))
+    beginHttpExchange(incoming, outgoing, proxies?.().getClientAddress(incoming.socket.remoteAddress, incoming.headers))
     const rejection = findRejection(incoming)
     if (!(rejection instanceof Promise)) return dispatch(incoming, outgoing, rejection)
     void rejection.then((resolved) => outgoing.destroyed || dispatch(incoming, outgoing, resolved))
@@ -41,7 +41,7 @@ export function createRequestListener<Env extends HttpEnv>(
  * Creates a function that sends a request's rejection or passes the request to the app, and records the request when it
  * ends. Call `beginHttpExchange` first.
  */
-export function createDispatch<Env extends HttpEnv>(
+export function createRequestDispatcher<Env extends HonoNodeEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   recorder: RequestListenerParts['recorder'],
 ): (incoming: IncomingMessage, outgoing: ServerResponse, rejection: Error | undefined) => void {
@@ -53,7 +53,7 @@ export function createDispatch<Env extends HttpEnv>(
     errorHandler: () => undefined,
   })
   return (incoming, outgoing, rejection) => {
-    const exchange = exchangeOf(incoming)
+    const exchange = getHttpExchange(incoming)
     outgoing.once('close', () => recordRequestEnd(exchange, { incoming, outgoing, recorder }))
     if (rejection !== undefined) {
       sendRejection(exchange, outgoing, rejection)
@@ -72,7 +72,7 @@ export function createDispatch<Env extends HttpEnv>(
 }
 
 /** Rejects malicious URLs, and methods other than GET and HEAD unless `isGitPost` accepts the request. */
-export function findPublicRefusal(
+export function findPublicRequestError(
   incoming: IncomingMessage,
   isGitPost: (incoming: IncomingMessage) => boolean = () => false,
 ): MirrorError | undefined {
@@ -80,12 +80,12 @@ export function findPublicRefusal(
   if (method !== 'GET' && method !== 'HEAD' && !isGitPost(incoming)) {
     return new MirrorError('METHOD_NOT_ALLOWED', `${method} is not served here; use GET or HEAD`, { method })
   }
-  return findHostileTarget(url)
+  return findMaliciousUrlError(url)
 }
 
 /** The error for a malicious request target, or undefined if the target is safe. */
-export function findHostileTarget(target: string): MirrorError | undefined {
-  const reason = findHostility(target)
+export function findMaliciousUrlError(target: string): MirrorError | undefined {
+  const reason = findMaliciousUrlReason(target)
   return reason === undefined ? undefined : hostileInputError(reason)
 }
 
@@ -94,23 +94,23 @@ function hostileInputError(reason: string): MirrorError {
   return new MirrorError('HOSTILE_INPUT', `rejected: ${reason}`, { input: '', reason })
 }
 
-function sendRejection(exchange: Exchange, outgoing: ServerResponse, error: Error): void {
+function sendRejection(exchange: HttpExchange, outgoing: ServerResponse, error: Error): void {
   exchange.error = error
   exchange.route = 'refused'
-  const printsText = isGit(outgoing.req.headers['user-agent'])
-  const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, { printsText })
+  const printsText = isGitUserAgent(outgoing.req.headers['user-agent'])
+  const { status, reasonPhrase, headers, body } = toErrorResponse(error, exchange.id, { printsText })
   outgoing.writeHead(status, reasonPhrase, headers)
   outgoing.end(outgoing.req.method === 'HEAD' ? undefined : body)
 }
 
 /** Archive bytes are counted as they are sent. For other bodies, `Content-Length` is used. */
 function recordRequestEnd(
-  exchange: Exchange,
+  exchange: HttpExchange,
   {
     incoming,
     outgoing,
     recorder,
-  }: { incoming: IncomingMessage; outgoing: ServerResponse; recorder: Pick<RequestAccount, 'end'> },
+  }: { incoming: IncomingMessage; outgoing: ServerResponse; recorder: Pick<RequestRecorder, 'end'> },
 ): void {
   const complete = outgoing.writableFinished
   const length = incoming.method === 'HEAD' ? 0 : Number(outgoing.getHeader('Content-Length') ?? 0)

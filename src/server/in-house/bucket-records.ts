@@ -1,44 +1,50 @@
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
-import { inBatches } from '../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../base/concurrency/in-batches.ts'
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
-import { sha256, version as storedVersion } from '../cache/stored-record.ts'
-import { type SignedRecords, skipInvalid } from '../store/bucket/signed-records.ts'
+import { providerVersionSchema, storedSha256Schema } from '../cache/stored-record.ts'
+import { type SignedRecordStore, skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
 /** Purges and eviction never touch this prefix. */
-export const PREFIX = 'published'
-export const FILES = `${PREFIX}/files/`
+export const PUBLISHED_KEY_PREFIX = 'published'
+export const PUBLISHED_FILES_PREFIX = `${PUBLISHED_KEY_PREFIX}/files/`
 
-const PublishedVersionSchema = z.object({ format: z.literal(1), version: storedVersion, publishedAt: z.number() })
+const PublishedVersionSchema = z.object({
+  format: z.literal(1),
+  version: providerVersionSchema,
+  publishedAt: z.number(),
+})
 
 /** The digest is null once the version is unpublished. */
-export const PublishedModule = PublishedVersionSchema.extend({ digest: sha256.nullable() })
+export const PublishedModuleSchema = PublishedVersionSchema.extend({ digest: storedSha256Schema.nullable() })
 
 /** It has no packages once the version is unpublished. */
-export const PublishedProvider = PublishedVersionSchema.extend({
+export const PublishedProviderSchema = PublishedVersionSchema.extend({
   /** The real publication time. All Terramirror releases sign as of `publishedAt`, which is therefore backdated. */
   acceptedAt: z.number().optional(),
   protocols: z.array(z.string()),
-  packages: z.array(z.object({ platform: z.string(), filename: z.string(), size: z.number(), digest: sha256 })),
+  packages: z.array(
+    z.object({ platform: z.string(), filename: z.string(), size: z.number(), digest: storedSha256Schema }),
+  ),
   /** Base64, like `signature`. */
   sums: z.string().optional(),
   signature: z.string().optional(),
 })
 
-export const PublishedRecord = z.union([PublishedModule, PublishedProvider])
-export type PublishedRecord = z.infer<typeof PublishedRecord>
+export const PublishedVersionRecord = z.union([PublishedModuleSchema, PublishedProviderSchema])
+export type PublishedVersionRecord = z.infer<typeof PublishedVersionRecord>
 
 /** Lists signed records, and reads only those that have changed. */
-export class RecordLister {
-  readonly #records: SignedRecords
+export class CachingRecordLister {
+  readonly #records: SignedRecordStore
   /** By name and ETag. */
   readonly #known = new LRUCache<string, object>({
     maxSize: 16_000_000,
     sizeCalculation: (record) => JSON.stringify(record).length,
   })
 
-  constructor(records: SignedRecords) {
+  constructor(records: SignedRecordStore) {
     this.#records = records
   }
 
@@ -47,10 +53,10 @@ export class RecordLister {
    * @throws MirrorError `BUCKET_*`
    */
   async list<T extends object>(prefix: RecordKey, schema: z.ZodType<T>) {
-    const found = inBatches(await this.#records.list(prefix), async ({ key, etag }) => {
+    const found = mapInBatches(await this.#records.list(prefix), async ({ key, etag }) => {
       const name = [...key, etag].join('/')
       const known = this.#known.get(name) as T | undefined
-      const record = known ?? (await this.#records.read(key, schema).catch(skipInvalid))
+      const record = known ?? (await this.#records.read(key, schema).catch(skipInvalidRecord))
       if (known === undefined && record !== undefined) this.#known.set(name, record)
       return { key, record }
     })
@@ -64,22 +70,22 @@ export class RecordLister {
 }
 
 /** The key prefix of an address's published versions. */
-export function addressKey(item: ItemAddress): string[] {
-  return [PREFIX, `${item.kind}s`, ...formatItemAddress(item).toLowerCase().split('/')]
+export function publishedAddressKey(item: ItemAddress): string[] {
+  return [PUBLISHED_KEY_PREFIX, `${item.kind}s`, ...formatItemAddress(item).toLowerCase().split('/')]
 }
 
 /** `ADDRESS VERSION` for the key of a record. */
-export function nameOfKey(key: RecordKey): string {
+export function recordKeyToItemName(key: RecordKey): string {
   return `${key.slice(2, -1).join('/')} ${key.at(-1)}`
 }
 
 /** When a version was really published, in milliseconds since 1970. */
-export function timeOf(record: PublishedRecord): number {
+export function getPublicationTime(record: PublishedVersionRecord): number {
   return ('packages' in record ? record.acceptedAt : undefined) ?? record.publishedAt
 }
 
 /** The digests of the files that a record references. */
-export function digestsOf(record: PublishedRecord | undefined) {
+export function getPublishedDigests(record: PublishedVersionRecord | undefined) {
   if (record === undefined) return []
   return 'packages' in record ? record.packages.map(({ digest }) => digest) : record.digest ? [record.digest] : []
 }

@@ -6,54 +6,57 @@ import { z } from 'zod'
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
-import { digestOf } from '../../terraform/protocol/package-hash.ts'
+import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
-import type { PublishedItem } from '../operations/published.ts'
-import type { UploadSource } from '../store/bucket/bucket.ts'
-import { readObject } from '../store/bucket/read-object.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { InHouseItem } from '../operations/published.ts'
+import type { BucketUploadSource } from '../store/bucket/bucket.ts'
+import { streamBucketObject } from '../store/bucket/read-object.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
 import {
-  addressKey,
-  FILES,
-  nameOfKey,
-  PREFIX,
-  PublishedModule,
-  PublishedProvider,
-  RecordLister,
-  timeOf,
+  CachingRecordLister,
+  getPublicationTime,
+  PUBLISHED_FILES_PREFIX,
+  PUBLISHED_KEY_PREFIX,
+  PublishedModuleSchema,
+  PublishedProviderSchema,
+  publishedAddressKey,
+  recordKeyToItemName,
 } from './bucket-records.ts'
-import { BucketRemoval } from './bucket-removal.ts'
-import { type ModuleParts, openModuleArchive } from './module-trees.ts'
-import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
-import { CLOCK_SKEW_MS, createKey } from './signing.ts'
+import { BucketReleaseRemover } from './bucket-removal.ts'
+import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
+import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore } from './releases.ts'
+import { generateSigningKey, SIGNATURE_BACKDATE_MS } from './signing.ts'
 
 const DELETION_WAIT_MS = 30_000
 
 /** Stores the versions published to a fleet: files by digest, and one signed record per version, written last. */
-export class BucketStore implements ReleaseStore {
-  readonly removal: BucketRemoval
-  readonly #store: SharedStore
-  readonly #parts: ModuleParts
-  readonly #lister: RecordLister
+export class BucketReleaseStore implements InHouseReleaseStore {
+  readonly removal: BucketReleaseRemover
+  readonly #store: FleetStore
+  readonly #parts: ModuleUnpackingParts
+  readonly #lister: CachingRecordLister
 
-  constructor(store: SharedStore, parts: ModuleParts) {
+  constructor(store: FleetStore, parts: ModuleUnpackingParts) {
     this.#store = store
     this.#parts = parts
-    this.#lister = new RecordLister(store.records)
-    this.removal = new BucketRemoval(store, this.#lister)
+    this.#lister = new CachingRecordLister(store.records)
+    this.removal = new BucketReleaseRemover(store, this.#lister)
   }
 
-  async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
+  async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
     const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
-    const records = await this.#lister.listValid(addressKey({ kind: 'provider', address }), PublishedProvider)
+    const records = await this.#lister.listValid(
+      publishedAddressKey({ kind: 'provider', address }),
+      PublishedProviderSchema,
+    )
     return records
       .filter(({ packages }) => packages.length > 0)
       .map((record) => ({
         ...record,
-        publishedAt: timeOf(record),
+        publishedAt: getPublicationTime(record),
         signedAt: record.publishedAt,
         sums: decode(record.sums),
         signature: decode(record.signature),
@@ -66,8 +69,11 @@ export class BucketStore implements ReleaseStore {
       }))
   }
 
-  async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
-    const records = await this.#lister.listValid(addressKey({ kind: 'module', address }), PublishedModule)
+  async modules(address: ModuleAddress): Promise<InHouseModuleRelease[]> {
+    const records = await this.#lister.listValid(
+      publishedAddressKey({ kind: 'module', address }),
+      PublishedModuleSchema,
+    )
     return records.flatMap(({ version, publishedAt, digest }) => {
       if (digest === null) return []
       const open = (signal: AbortSignal) => openModuleArchive(() => this.#download(digest), this.#parts, signal)
@@ -76,33 +82,33 @@ export class BucketStore implements ReleaseStore {
   }
 
   /** Everything that an origin has in the bucket, with three listings however many addresses there are. */
-  async listItems(hostname: Hostname): Promise<PublishedItem[]> {
+  async listItems(hostname: Hostname): Promise<InHouseItem[]> {
     const [providers, modules, files] = await Promise.all([
-      this.#lister.list([PREFIX, 'providers', hostname], PublishedProvider),
-      this.#lister.list([PREFIX, 'modules', hostname], PublishedModule),
-      Array.fromAsync(this.#store.bucket.list(FILES)),
+      this.#lister.list([PUBLISHED_KEY_PREFIX, 'providers', hostname], PublishedProviderSchema),
+      this.#lister.list([PUBLISHED_KEY_PREFIX, 'modules', hostname], PublishedModuleSchema),
+      Array.fromAsync(this.#store.bucket.list(PUBLISHED_FILES_PREFIX)),
     ])
     const sizes = new Map(files.map(({ name, size }) => [name, size]))
-    const items: PublishedItem[] = []
+    const items: InHouseItem[] = []
     for (const { key, record } of providers) {
       const { packages = [] } = record ?? {}
-      const publishedAt = record ? timeOf(record) : 0
+      const publishedAt = record ? getPublicationTime(record) : 0
       for (const { platform, size } of packages) {
-        items.push({ name: `${nameOfKey(key)} ${platform}`, kind: 'provider', size, publishedAt })
+        items.push({ name: `${recordKeyToItemName(key)} ${platform}`, kind: 'provider', size, publishedAt })
       }
     }
     for (const { key, record } of modules) {
       if (!record?.digest) continue
       const size = sizes.get(fileName(record.digest)) ?? 0
-      items.push({ name: nameOfKey(key), kind: 'module', size, publishedAt: record.publishedAt })
+      items.push({ name: recordKeyToItemName(key), kind: 'module', size, publishedAt: record.publishedAt })
     }
     return items
   }
 
-  async addProvider(address: ProviderAddress, release: ProviderRelease): Promise<boolean> {
+  async addProvider(address: ProviderAddress, release: InHouseProviderRelease): Promise<boolean> {
     const { version, protocols, sums, signature } = release
-    const packages: z.infer<typeof PublishedProvider>['packages'] = []
-    const files = new Map<string, UploadSource>()
+    const packages: z.infer<typeof PublishedProviderSchema>['packages'] = []
+    const files = new Map<string, BucketUploadSource>()
     for (const { platform, filename, size, read, ...file } of release.packages) {
       const digest = await file.digest()
       files.set(fileName(digest), { size, read })
@@ -110,9 +116,9 @@ export class BucketStore implements ReleaseStore {
     }
     const proof = { sums: sums?.toString('base64'), signature: signature?.toString('base64') }
     const acceptedAt = Math.floor(this.#store.bucket.now())
-    const times = { acceptedAt, publishedAt: acceptedAt - CLOCK_SKEW_MS }
+    const times = { acceptedAt, publishedAt: acceptedAt - SIGNATURE_BACKDATE_MS }
     return await this.#create(
-      addressKey({ kind: 'provider', address }),
+      publishedAddressKey({ kind: 'provider', address }),
       { version, protocols, packages, ...proof, ...times },
       files,
     )
@@ -120,15 +126,15 @@ export class BucketStore implements ReleaseStore {
 
   async addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
     const read = () => createReadStream(archive)
-    const digest = await digestOf(read())
+    const digest = await computeStreamSha256(read())
     const files = new Map([[fileName(digest), { size: (await stat(archive)).size, read }]])
-    return await this.#create(addressKey({ kind: 'module', address }), { version, digest }, files)
+    return await this.#create(publishedAddressKey({ kind: 'module', address }), { version, digest }, files)
   }
 
   async #create<Content extends { version: Version }>(
     prefix: readonly string[],
     content: Content,
-    files: ReadonlyMap<string, UploadSource>,
+    files: ReadonlyMap<string, BucketUploadSource>,
   ): Promise<boolean> {
     const { bucket, records, deletions } = this.#store
     for (const [name, source] of files) await bucket.upload(name, source)
@@ -147,7 +153,7 @@ export class BucketStore implements ReleaseStore {
   async *#download(digest: string): AsyncGenerator<Buffer> {
     const { bucket } = this.#store
     const hash = createHash('sha256')
-    for await (const chunk of readObject(bucket, fileName(digest))) {
+    for await (const chunk of streamBucketObject(bucket, fileName(digest))) {
       hash.update(chunk)
       yield chunk
     }
@@ -163,10 +169,10 @@ export class BucketStore implements ReleaseStore {
  * while `shared.key` is rotated.
  * @throws MirrorError `BUCKET_*`
  */
-export async function openSharedKey({ records, keys, bucket }: SharedStore): Promise<PrivateKey> {
+export async function loadFleetSigningKey({ records, keys, bucket }: FleetStore): Promise<PrivateKey> {
   const { openpgp } = await loadOpenPgp()
   const passphrases = keys.derive('signing key')
-  const key = [PREFIX, 'signing-key']
+  const key = [PUBLISHED_KEY_PREFIX, 'signing-key']
   const encrypt = async (privateKey: PrivateKey): Promise<string> =>
     (await openpgp.encryptKey({ privateKey, passphrase: passphrases[0] })).armor()
   const decrypt = async (armoredKey: string): Promise<PrivateKey> => {
@@ -178,12 +184,12 @@ export async function openSharedKey({ records, keys, bucket }: SharedStore): Pro
     })
   }
   const stored = await records.update(key, z.string(), async (current) => {
-    if (current === undefined) return await encrypt(await createKey())
+    if (current === undefined) return await encrypt(await generateSigningKey())
     return keys.isRotating ? await encrypt(await decrypt(current)) : undefined
   })
   return await decrypt(stored ?? '')
 }
 
 function fileName(digest: string): string {
-  return FILES + digest
+  return PUBLISHED_FILES_PREFIX + digest
 }

@@ -1,42 +1,42 @@
 import { hash, randomUUID } from 'node:crypto'
 import { lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { syncDirectory } from '../store/disk/durable-directories.ts'
-import { isVacant } from './directory.ts'
-import type { ReportProblem } from './releases.ts'
-import { Tombstone, type TombstoneStore } from './tombstones.ts'
+import { fsyncDirectory } from '../store/disk/durable-directories.ts'
+import { isDirectoryMissingOrEmpty } from './directory.ts'
+import type { FileProblemReporter } from './releases.ts'
+import { type TombstoneStore, VersionTombstone } from './tombstones.ts'
 
-export interface DirectoryTombstonesParts {
+export interface DirectoryTombstoneStoreParts {
   readonly hostname: Hostname
   /** The origin's directory. */
   readonly root: string
   readonly stateDir: string
-  readonly report: ReportProblem
+  readonly report: FileProblemReporter
 }
 
 /**
  * Stores each tombstone as a file in `.unpublished/` of the origin's directory, where backups and other mirrors find
  * it. Falls back to `stateDir/unpublished/` if that directory is not writable or not mounted.
  */
-export class DirectoryTombstones implements TombstoneStore {
-  readonly #parts: DirectoryTombstonesParts
+export class DirectoryTombstoneStore implements TombstoneStore {
+  readonly #parts: DirectoryTombstoneStoreParts
   readonly #directories: readonly [string, string]
   /** By path. The directories are listed every few seconds, and their files are read only once. */
-  #read = new Map<string, Tombstone | undefined>()
+  #read = new Map<string, VersionTombstone | undefined>()
 
-  constructor(parts: DirectoryTombstonesParts) {
+  constructor(parts: DirectoryTombstoneStoreParts) {
     this.#parts = parts
     this.#directories = [join(parts.root, '.unpublished'), join(parts.stateDir, 'unpublished')]
   }
 
-  async list(): Promise<Tombstone[]> {
-    const read = new Map<string, Tombstone | undefined>()
+  async list(): Promise<VersionTombstone[]> {
+    const read = new Map<string, VersionTombstone | undefined>()
     for (const directory of this.#directories) {
-      const names = await unlessMissing(readdir(directory), []).catch((error: unknown) => {
+      const names = await fallbackIfMissing(readdir(directory), []).catch((error: unknown) => {
         // `doctor` may run as a user who cannot read the mirror's private state.
-        if (directory === this.#directories[1] && errnoOf(error) === 'EACCES') return []
+        if (directory === this.#directories[1] && getErrnoCode(error) === 'EACCES') return []
         throw error
       })
       for (const name of names) {
@@ -48,25 +48,25 @@ export class DirectoryTombstones implements TombstoneStore {
     return [...read.values()].flatMap((each) => (each?.item.startsWith(`${this.#parts.hostname}/`) ? each : []))
   }
 
-  async put(tombstone: Tombstone): Promise<void> {
+  async put(tombstone: VersionTombstone): Promise<void> {
     const [shared, own] = this.#directories
     const writeOwn = () => withStorageErrors('write to', own, () => write(own, tombstone))
     // Mounting a volume would hide what was written to its mount point.
-    await ((await isVacant(this.#parts.root)) ? writeOwn() : write(shared, tombstone).catch(writeOwn))
+    await ((await isDirectoryMissingOrEmpty(this.#parts.root)) ? writeOwn() : write(shared, tombstone).catch(writeOwn))
     this.#read.clear()
   }
 
-  async delete(tombstone: Tombstone): Promise<void> {
+  async delete(tombstone: VersionTombstone): Promise<void> {
     for (const path of this.#directories.map((directory) => tombstonePath(directory, tombstone))) {
       // A read-only file system also fails to delete what does not exist.
-      if (await unlessMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
+      if (await fallbackIfMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
     }
   }
 
-  async #parse(path: string): Promise<Tombstone | undefined> {
-    const text = await unlessMissing(readFile(path, 'utf8'), undefined)
+  async #parse(path: string): Promise<VersionTombstone | undefined> {
+    const text = await fallbackIfMissing(readFile(path, 'utf8'), undefined)
     try {
-      return text === undefined ? undefined : Tombstone.parse(JSON.parse(text))
+      return text === undefined ? undefined : VersionTombstone.parse(JSON.parse(text))
     } catch {
       const remedy = 'Restore it from a backup, or delete it and unpublish the version again.'
       this.#parts.report({ path, level: 'rejected', text: 'is not the record of an unpublished version', remedy })
@@ -76,13 +76,15 @@ export class DirectoryTombstones implements TombstoneStore {
 }
 
 /** Uses a hash, because an item name can be too long for a file name. */
-function tombstonePath(directory: string, { item }: Tombstone): string {
+function tombstonePath(directory: string, { item }: VersionTombstone): string {
   return join(directory, `${hash('sha256', item)}.json`)
 }
 
-async function write(directory: string, tombstone: Tombstone): Promise<void> {
+async function write(directory: string, tombstone: VersionTombstone): Promise<void> {
   // Not recursive: a directory that is not mounted must stay missing.
-  await mkdir(directory).catch((error: unknown) => (errnoOf(error) === 'EEXIST' ? undefined : Promise.reject(error)))
+  await mkdir(directory).catch((error: unknown) =>
+    getErrnoCode(error) === 'EEXIST' ? undefined : Promise.reject(error),
+  )
   if (!(await lstat(directory)).isDirectory()) throw new Error('it is not a directory')
   const temporary = join(directory, randomUUID())
   try {
@@ -91,6 +93,6 @@ async function write(directory: string, tombstone: Tombstone): Promise<void> {
   } finally {
     await rm(temporary, { force: true })
   }
-  await syncDirectory(directory)
-  await syncDirectory(dirname(directory))
+  await fsyncDirectory(directory)
+  await fsyncDirectory(dirname(directory))
 }

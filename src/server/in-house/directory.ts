@@ -2,11 +2,11 @@ import type { Dirent, Stats } from 'node:fs'
 import { readdir, realpath, stat } from 'node:fs/promises'
 import { join, posix, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import { errnoOf, unlessMissing } from '../../base/files/storage-error.ts'
-import type { ReportProblem } from './releases.ts'
+import { fallbackIfMissing, getErrnoCode } from '../../base/files/storage-error.ts'
+import type { FileProblemReporter } from './releases.ts'
 
 /** A file or directory. For a link, `stats` describes its target. */
-export interface Entry {
+export interface OriginDirectoryEntry {
   /** Relative to the root, with slashes. */
   readonly path: string
   readonly name: string
@@ -22,19 +22,19 @@ const inspections = new LRUCache<string, Promise<unknown>>({ maxSize: 32_000_000
 const INSPECTION_BYTES = 600
 
 /** A directory that people copy files into. Skips hidden names, and follows only links that stay inside it. */
-export class Directory {
+export class OriginDirectory {
   readonly root: string
-  readonly report: ReportProblem
+  readonly report: FileProblemReporter
   /** The error for each path that this instance was not allowed to read. */
   readonly denied = new Map<string, Error>()
 
-  constructor(root: string, report: ReportProblem) {
+  constructor(root: string, report: FileProblemReporter) {
     this.root = root
     this.report = report
   }
 
   /** The entries of a subdirectory, sorted by name. Throws if the root cannot be read. */
-  async list(path: string, isWanted: (name: string) => boolean = () => true): Promise<Entry[]> {
+  async list(path: string, isWanted: (name: string) => boolean = () => true): Promise<OriginDirectoryEntry[]> {
     const reading = readdir(join(this.root, path), { withFileTypes: true })
     const found = (await (path === '' ? reading : this.unlessUnreadable(path, reading))) ?? []
     const wanted = found.filter(({ name }) => !IGNORED.test(name) && isWanted(name))
@@ -45,16 +45,16 @@ export class Directory {
   }
 
   /** The entries of all subdirectories whose path has these names, in any letter case. */
-  async listAt(names: readonly string[], path = ''): Promise<Entry[]> {
+  async listAt(names: readonly string[], path = ''): Promise<OriginDirectoryEntry[]> {
     const [first, ...rest] = names
     if (first === undefined) return await this.list(path)
-    const matches = await this.list(path, (name) => foldCase(name) === foldCase(first))
+    const matches = await this.list(path, (name) => normalizeFileName(name) === normalizeFileName(first))
     const directories = matches.filter(({ stats }) => stats.isDirectory())
     return (await Promise.all(directories.map((each) => this.listAt(rest, each.path)))).flat()
   }
 
   /** The files among `entries`, then those up to `depth` levels below them. */
-  async files(entries: readonly Entry[], depth: number): Promise<Entry[]> {
+  async files(entries: readonly OriginDirectoryEntry[], depth: number): Promise<OriginDirectoryEntry[]> {
     const files = entries.filter(({ stats }) => stats.isFile())
     for (const { path, stats } of depth > 0 ? entries : []) {
       if (stats.isDirectory()) files.push(...(await this.files(await this.list(path), depth - 1)))
@@ -67,7 +67,7 @@ export class Directory {
     try {
       return await reading
     } catch (error) {
-      const errno = errnoOf(error)
+      const errno = getErrnoCode(error)
       if (errno === 'ENOENT') return undefined
       if (errno !== 'EACCES' && errno !== 'EPERM') throw error
       this.denied.set(path, error as Error)
@@ -82,7 +82,7 @@ export class Directory {
     return realPath.startsWith(join(await realpath(this.root), sep))
   }
 
-  async #resolve(parent: string, dirent: Dirent): Promise<Entry | undefined> {
+  async #resolve(parent: string, dirent: Dirent): Promise<OriginDirectoryEntry | undefined> {
     const { name } = dirent
     const path = posix.join(parent, name)
     const absolutePath = join(this.root, path)
@@ -100,12 +100,17 @@ export class Directory {
 }
 
 /** A volume looks like this while it is not mounted. */
-export async function isVacant(root: string): Promise<boolean> {
-  return (await unlessMissing(readdir(root), [])).length === 0
+export async function isDirectoryMissingOrEmpty(root: string): Promise<boolean> {
+  return (await fallbackIfMissing(readdir(root), [])).length === 0
 }
 
 /** Runs `inspect` once for each state of a file. `bytes` is the size of its result. Failures are not cached. */
-export function inspectOnce<T>(purpose: string, entry: Entry, inspect: () => Promise<T>, bytes = 0): Promise<T> {
+export function memoizeFileInspection<T>(
+  purpose: string,
+  entry: OriginDirectoryEntry,
+  inspect: () => Promise<T>,
+  bytes = 0,
+): Promise<T> {
   const { ino, size, mtimeMs, ctimeMs } = entry.stats
   const key = [purpose, entry.absolutePath, ino, size, mtimeMs, ctimeMs].join(' ')
   const known = inspections.get(key) as Promise<T> | undefined
@@ -117,6 +122,6 @@ export function inspectOnce<T>(purpose: string, entry: Entry, inspect: () => Pro
 }
 
 /** Converts a name to the form that addresses use. */
-export function foldCase(name: string): string {
+export function normalizeFileName(name: string): string {
   return name.toLowerCase().normalize('NFC')
 }

@@ -3,21 +3,21 @@ import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createGunzip } from 'node:zlib'
 import { openPromise } from 'yauzl'
-import { inBatches } from '../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../base/concurrency/in-batches.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { invalidModule } from '../../terraform/module-archive/tree-layout.ts'
+import { invalidModuleError } from '../../terraform/module-archive/tree-layout.ts'
 import { parseModuleVersion, type Version } from '../../terraform/protocol/versions/version.ts'
-import type { ModuleLimits } from '../upstream/module-upstream.ts'
-import { type Directory, type Entry, inspectOnce } from './directory.ts'
+import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
+import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './directory.ts'
 import {
-  isConfigurationFile,
+  hasTerraformExtension,
   listModuleDirectory,
-  type ModuleListing,
-  type ModuleParts,
+  type ModuleDirectoryListing,
+  type ModuleUnpackingParts,
   openModuleArchive,
   openModuleDirectory,
 } from './module-trees.ts'
-import type { ModuleRelease } from './releases.ts'
+import type { InHouseModuleRelease } from './releases.ts'
 
 /** Nothing marks the end of a directory's copy, so it counts as complete after this long without a change. */
 const SETTLE_MS = 2_000
@@ -25,13 +25,13 @@ const ARCHIVE = /\.(?:zip|tar\.gz|tgz)$/i
 
 /** Turns the entries of `modules/NAMESPACE/NAME/SYSTEM` into releases. Reports every entry that cannot be served. */
 export async function readModuleReleases(
-  entries: readonly Entry[],
-  directory: Directory,
-  parts: ModuleParts,
-): Promise<ModuleRelease[]> {
-  const releases = inBatches(
+  entries: readonly OriginDirectoryEntry[],
+  directory: OriginDirectory,
+  parts: ModuleUnpackingParts,
+): Promise<InHouseModuleRelease[]> {
+  const releases = mapInBatches(
     [...chooseEntries(entries, directory)],
-    async ([version, entry]): Promise<ModuleRelease> => {
+    async ([version, entry]): Promise<InHouseModuleRelease> => {
       const { absolutePath, stats } = entry
       const size = await measureComplete(entry, directory, parts.limits)
       return {
@@ -51,19 +51,23 @@ export async function readModuleReleases(
 }
 
 /** One entry for each version. The canonical spelling wins, then a directory, then a `.tar.gz`. */
-function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Version, Entry> {
-  const isCanonical = (entry: Entry): boolean => parseModuleVersion(getVersionText(entry)) === getVersionText(entry)
-  const chosen = new Map<Version, Entry>()
+function chooseEntries(
+  entries: readonly OriginDirectoryEntry[],
+  { report }: OriginDirectory,
+): Map<Version, OriginDirectoryEntry> {
+  const isCanonical = (entry: OriginDirectoryEntry): boolean =>
+    parseModuleVersion(getVersionText(entry)) === getVersionText(entry)
+  const chosen = new Map<Version, OriginDirectoryEntry>()
   for (const entry of entries.toSorted((a, b) => Number(isCanonical(b)) - Number(isCanonical(a)))) {
     const { path, name } = entry
-    const version = moduleVersionOf(entry)
+    const version = parseModuleEntryVersion(entry)
     const first = version && chosen.get(version)
     if (first !== undefined) {
       const text = `has the same version as ${first.name}, which is served instead`
       report({ path, level: 'rejected', text, remedy: 'Delete one of the two.' })
     } else if (version !== undefined) {
       chosen.set(version, entry)
-    } else if (isCandidate(entry) || isConfigurationFile(name) || /^v?\d/.test(name)) {
+    } else if (isCandidate(entry) || hasTerraformExtension(name) || /^v?\d/.test(name)) {
       const remedy = 'Put each version into a directory such as 1.2.0, or into 1.2.0.zip or 1.2.0.tar.gz.'
       report({ path, level: 'rejected', text: 'is not a version of the module', remedy })
     }
@@ -72,20 +76,24 @@ function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Ve
 }
 
 /** The version that an entry of `modules/NAMESPACE/NAME/SYSTEM` is named after. */
-export function moduleVersionOf(entry: Entry): Version | undefined {
+export function parseModuleEntryVersion(entry: OriginDirectoryEntry): Version | undefined {
   return isCandidate(entry) ? parseModuleVersion(getVersionText(entry).replace(/^V/, 'v')) : undefined
 }
 
-function isCandidate({ name, stats }: Entry): boolean {
+function isCandidate({ name, stats }: OriginDirectoryEntry): boolean {
   return stats.isDirectory() || (stats.isFile() && ARCHIVE.test(name))
 }
 
-function getVersionText({ name, stats }: Entry): string {
+function getVersionText({ name, stats }: OriginDirectoryEntry): string {
   return stats.isDirectory() ? name : name.replace(ARCHIVE, '')
 }
 
 /** The size of a version in bytes; undefined if it is incomplete. */
-async function measureComplete(entry: Entry, directory: Directory, limits: ModuleLimits): Promise<number | undefined> {
+async function measureComplete(
+  entry: OriginDirectoryEntry,
+  directory: OriginDirectory,
+  limits: ModuleSizeLimits,
+): Promise<number | undefined> {
   const { path, absolutePath, stats } = entry
   const check = async (): Promise<number> => {
     if (!stats.isDirectory()) return await assertCompleteArchive(entry, limits).then(() => stats.size)
@@ -93,7 +101,7 @@ async function measureComplete(entry: Entry, directory: Directory, limits: Modul
     return entries.reduce((sum, each) => sum + (each.kind === 'file' ? each.size : 0), 0)
   }
   try {
-    return await directory.unlessUnreadable(path, inspectOnce('module', entry, check))
+    return await directory.unlessUnreadable(path, memoizeFileInspection('module', entry, check))
   } catch (error) {
     if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
     const remedy = 'Wait until the copy has finished, or copy it again.'
@@ -103,12 +111,12 @@ async function measureComplete(entry: Entry, directory: Directory, limits: Modul
 }
 
 /** Waits if the last change is recent. @throws MirrorError `MODULE_INVALID` if the directory is still changing */
-async function listWhenStable(path: string, limits: ModuleLimits): Promise<ModuleListing> {
+async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<ModuleDirectoryListing> {
   // Listing can be slow, and may miss changes made after it began.
   const listedAt = Date.now()
   const listing = await listModuleDirectory(path, limits)
-  if (!listing.entries.some((entry) => isConfigurationFile(entry.path))) {
-    throw invalidModule('it has no .tf or .tofu file')
+  if (!listing.entries.some((entry) => hasTerraformExtension(entry.path))) {
+    throw invalidModuleError('it has no .tf or .tofu file')
   }
   // The clock of a file server may be ahead.
   const waitMs = Math.min(SETTLE_MS, listing.changedAt + SETTLE_MS - listedAt)
@@ -116,14 +124,17 @@ async function listWhenStable(path: string, limits: ModuleLimits): Promise<Modul
   await sleep(waitMs)
   const again = await listModuleDirectory(path, limits)
   if (again.changedAt !== listing.changedAt || again.entries.length !== listing.entries.length) {
-    throw invalidModule('its files are still changing')
+    throw invalidModuleError('its files are still changing')
   }
   return again
 }
 
 /** Both formats have a recognizable end. @throws MirrorError `MODULE_INVALID` */
-async function assertCompleteArchive({ name, absolutePath, stats }: Entry, limits: ModuleLimits): Promise<void> {
-  if (stats.size === 0) throw invalidModule('it is empty')
+async function assertCompleteArchive(
+  { name, absolutePath, stats }: OriginDirectoryEntry,
+  limits: ModuleSizeLimits,
+): Promise<void> {
+  if (stats.size === 0) throw invalidModuleError('it is empty')
   try {
     if (/\.zip$/i.test(name)) return (await openPromise(absolutePath)).close()
     await pipeline(createReadStream(absolutePath), createGunzip(), async (chunks: AsyncIterable<Buffer>) => {
@@ -135,6 +146,6 @@ async function assertCompleteArchive({ name, absolutePath, stats }: Entry, limit
     })
   } catch (error) {
     if (!(error instanceof Error) || 'syscall' in error) throw error
-    throw invalidModule(`it cannot be unpacked (${error.message})`, error)
+    throw invalidModuleError(`it cannot be unpacked (${error.message})`, error)
   }
 }

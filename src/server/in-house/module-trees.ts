@@ -2,42 +2,46 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import { unlessMissing } from '../../base/files/storage-error.ts'
-import { invalidModule, layOutTree, type SourceEntry } from '../../terraform/module-archive/tree-layout.ts'
-import { digestOf } from '../../terraform/protocol/package-hash.ts'
-import { findEnclosingPath, isWorkingFile } from '../../terraform/protocol/release-files.ts'
+import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import {
+  type FileOrLinkEntry,
+  flattenModuleTree,
+  invalidModuleError,
+} from '../../terraform/module-archive/tree-layout.ts'
+import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
+import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { openPackedModule } from '../upstream/module-source/packed-module.ts'
-import type { Workspaces } from '../upstream/module-source/workspace.ts'
-import type { ModuleFile, ModuleLimits, ModuleTree } from '../upstream/module-upstream.ts'
+import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
+import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../upstream/module-upstream.ts'
 
-export interface ModuleParts {
-  readonly workspaces: Workspaces
-  readonly limits: ModuleLimits
+export interface ModuleUnpackingParts {
+  readonly workspaces: TempWorkspaceFactory
+  readonly limits: ModuleSizeLimits
 }
 
 /** A module as it is served. */
-export interface ServedModule extends ModuleTree {
+export interface NormalizedModuleTree extends ModuleFileTree {
   /** Sentences that say how it differs from its source. */
   readonly changes: readonly string[]
 }
 
 /** The files and links below a directory. `content` is an absolute path. */
-export interface ModuleListing {
-  readonly entries: readonly SourceEntry<string>[]
+export interface ModuleDirectoryListing {
+  readonly entries: readonly FileOrLinkEntry<string>[]
   /** When something in it last changed. Milliseconds since 1970. */
   readonly changedAt: number
 }
 
 /** Lists a module's directory without following links. @throws MirrorError `MODULE_INVALID`; system errors */
-export async function listModuleDirectory(root: string, limits: ModuleLimits): Promise<ModuleListing> {
-  const entries: SourceEntry<string>[] = []
+export async function listModuleDirectory(root: string, limits: ModuleSizeLimits): Promise<ModuleDirectoryListing> {
+  const entries: FileOrLinkEntry<string>[] = []
   const directories = ['']
   let changedAt = 0
   for (const directory of directories) {
     for (const name of await readdir(join(root, directory))) {
       const path = posix.join(directory, name)
       const content = join(root, path)
-      const stats = isWorkingFile(name) ? undefined : await unlessMissing(lstat(content), undefined)
+      const stats = isStateOrToolFile(name) ? undefined : await fallbackIfMissing(lstat(content), undefined)
       if (stats === undefined) continue
       // Unlike the modification time, this is not preserved by cp -p, rsync or tar.
       changedAt = Math.max(changedAt, stats.ctimeMs)
@@ -46,15 +50,18 @@ export async function listModuleDirectory(root: string, limits: ModuleLimits): P
       if (stats.isFile()) {
         entries.push({ kind: 'file', path, size: stats.size, executable: (stats.mode & 0o100) !== 0, content })
       }
-      if (entries.length + directories.length > 2 * limits.files) throw invalidModule('it has too many files')
+      if (entries.length + directories.length > 2 * limits.files) throw invalidModuleError('it has too many files')
     }
   }
   return { entries, changedAt }
 }
 
 /** Opens a listed directory as a module. @throws MirrorError `MODULE_INVALID`; system errors */
-export function openModuleDirectory({ entries }: ModuleListing, limits: ModuleLimits): Promise<ModuleTree> {
-  const { files, notes } = layOutTree(entries, { limits, stripTopDirectory: false })
+export function openModuleDirectory(
+  { entries }: ModuleDirectoryListing,
+  limits: ModuleSizeLimits,
+): Promise<ModuleFileTree> {
+  const { files, notes } = flattenModuleTree(entries, { limits, stripTopDirectory: false })
   const readable = [...files].map(([path, file]): [string, ModuleFile] => [
     path,
     { ...file, read: () => createReadStream(file.content) },
@@ -68,9 +75,9 @@ export function openModuleDirectory({ entries }: ModuleListing, limits: ModuleLi
  */
 export async function openModuleArchive(
   read: () => AsyncIterable<Uint8Array>,
-  parts: ModuleParts,
+  parts: ModuleUnpackingParts,
   signal: AbortSignal,
-): Promise<ServedModule> {
+): Promise<NormalizedModuleTree> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
   await using opened = new AsyncDisposableStack()
   const tree = opened.use(await openPackedModule({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal))
@@ -80,23 +87,24 @@ export async function openModuleArchive(
 }
 
 /** True if Terraform or OpenTofu would read a file of this name. */
-export function isConfigurationFile(path: string): boolean {
+export function hasTerraformExtension(path: string): boolean {
   return /\.(?:tf|tofu)(?:\.json)?$/.test(path)
 }
 
 /** Removes working files and enclosing directories. The revision is a digest of the files, however they were packed. */
-async function toModule(tree: Omit<ModuleTree, 'revision'>): Promise<ServedModule> {
-  const kept = [...tree.files].filter(([path]) => !path.split('/').some(isWorkingFile))
-  if (!kept.some(([path]) => isConfigurationFile(path))) throw invalidModule('it has no .tf or .tofu file')
-  const top = findEnclosingPath(kept.map(([path]) => path))
+async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<NormalizedModuleTree> {
+  const kept = [...tree.files].filter(([path]) => !path.split('/').some(isStateOrToolFile))
+  if (!kept.some(([path]) => hasTerraformExtension(path))) throw invalidModuleError('it has no .tf or .tofu file')
+  const top = findCommonDirectoryPrefix(kept.map(([path]) => path))
   const files = kept.map(([path, file]) => [path.slice(top.length), file] as const)
-  const working = new Set([...tree.files.keys()].flatMap((path) => path.split('/').find(isWorkingFile) ?? []))
+  const working = new Set([...tree.files.keys()].flatMap((path) => path.split('/').find(isStateOrToolFile) ?? []))
   const changes = [
     ...(working.size === 0 ? [] : [`State and working files were left out: ${[...working].slice(0, 20).join(', ')}.`]),
     ...(top === '' ? [] : [`The top directory ${top} was removed from all paths. To keep it, add a file beside it.`]),
   ]
   const hash = createHash('sha256')
-  for (const [path, file] of files) hash.update(`${await digestOf(file.read())} ${file.executable} ${path}\0`)
+  for (const [path, file] of files)
+    hash.update(`${await computeStreamSha256(file.read())} ${file.executable} ${path}\0`)
   return {
     revision: { kind: 'archive', digest: hash.digest('hex') },
     files: new Map(files),

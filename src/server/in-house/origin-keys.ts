@@ -1,23 +1,23 @@
 import type { PrivateKey } from 'openpgp'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { OriginConfig } from '../../config/schema.ts'
-import { formatKeyPath } from '../../config/schema-path.ts'
+import { formatSettingPath } from '../../config/schema-path.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
 import { readPublisherKeys } from '../../terraform/verify/key-files.ts'
-import type { KeyState } from '../upstream/origin-states.ts'
-import { readSigningKeyFile, signsUntil } from './signing.ts'
+import type { SigningKeyStatus } from '../upstream/origin-states.ts'
+import { getSigningKeyExpiry, readSigningKeyFile } from './signing.ts'
 
 const WARN_AHEAD_MS = 30 * 86_400_000
 
 /** What the file in an in-house origin's `keys` or `signingKeyFile` contained when it was read. */
-export interface OriginKeys {
+export interface OriginSigningKeys {
   /** The publishers' keys; undefined if the mirror signs. Empty if their file is unusable. */
   readonly publishers: readonly SigningKey[] | undefined
   /** Undefined without a usable `signingKeyFile`. */
   readonly signingKey: PrivateKey | undefined
   /** Undefined if the origin has no key file. */
-  describe(): KeyState | undefined
+  describe(): SigningKeyStatus | undefined
   /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider published at this time */
   assertUsable(publishedAt: number): void
 }
@@ -28,16 +28,16 @@ export interface OriginKeys {
  * error.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readOriginKeys(
+export async function readOriginSigningKeys(
   host: Hostname,
   { keys, signingKeyFile }: Pick<OriginConfig, 'keys' | 'signingKeyFile'>,
   hasWorked: (file: string) => Promise<boolean>,
-): Promise<OriginKeys> {
+): Promise<OriginSigningKeys> {
   const file = keys ?? signingKeyFile
   if (file === undefined) {
     return { publishers: undefined, signingKey: undefined, describe: () => undefined, assertUsable: () => undefined }
   }
-  const setting = formatKeyPath(['origins', host, keys === undefined ? 'signingKeyFile' : 'keys'])
+  const setting = formatSettingPath(['origins', host, keys === undefined ? 'signingKeyFile' : 'keys'])
   const { publishers, signingKey, until, fault } = await readContent(file, setting, keys !== undefined).catch(
     async (error: unknown): Promise<Content> => {
       if (!isMirrorError(error) || !(await hasWorked(file))) throw error
@@ -77,5 +77,5 @@ interface Content {
 async function readContent(file: string, setting: string, hasPublisherKeys: boolean): Promise<Content> {
   if (hasPublisherKeys) return { publishers: await readPublisherKeys(file, setting), until: Number.POSITIVE_INFINITY }
   const signingKey = await readSigningKeyFile(file, setting)
-  return { signingKey, until: await signsUntil(signingKey) }
+  return { signingKey, until: await getSigningKeyExpiry(signingKey) }
 }

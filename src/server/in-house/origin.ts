@@ -3,43 +3,43 @@ import { mkdir } from 'node:fs/promises'
 import type { PrivateKey } from 'openpgp'
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { fallbackIfMissing, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { Published, PublishedItem } from '../operations/published.ts'
+import type { InHouseItem, InHouseItemListing } from '../operations/published.ts'
 import type { RecordStore } from '../store/record-store.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
-import type { BucketStore } from './bucket-store.ts'
-import { Directory, isVacant } from './directory.ts'
-import { DirectoryRemoval } from './directory-removal.ts'
-import { DirectoryStore } from './directory-store.ts'
-import { DirectoryTombstones } from './directory-tombstones.ts'
-import type { ModuleParts } from './module-trees.ts'
-import { type OriginKeys, readOriginKeys } from './origin-keys.ts'
-import { listItems, PublishedIndex } from './published-index.ts'
-import { publish, type Upload } from './publisher.ts'
+import type { BucketReleaseStore } from './bucket-store.ts'
+import { isDirectoryMissingOrEmpty, OriginDirectory } from './directory.ts'
+import { DirectoryReleaseRemover } from './directory-removal.ts'
+import { DirectoryReleaseStore } from './directory-store.ts'
+import { DirectoryTombstoneStore } from './directory-tombstones.ts'
+import type { ModuleUnpackingParts } from './module-trees.ts'
+import { type OriginSigningKeys, readOriginSigningKeys } from './origin-keys.ts'
+import { listPublishedItems, PublishedItemIndex } from './published-index.ts'
+import { type PublishUpload, validateAndPublish } from './publisher.ts'
 import {
-  type FileProblem,
-  formatProblem,
-  type ReleaseRemover,
-  type ReleaseStore,
-  type ReportProblem,
+  type FileProblemReporter,
+  formatFileProblem,
+  type InHouseReleaseRemover,
+  type InHouseReleaseStore,
+  type OriginFileProblem,
 } from './releases.ts'
-import { CLOCK_SKEW_MS } from './signing.ts'
-import { surveyDirectory } from './survey.ts'
-import { hideUnpublished, type TombstoneStore, Tombstones, withEarlier } from './tombstones.ts'
-import { createModuleUpstream, createProviderUpstream } from './upstreams.ts'
+import { SIGNATURE_BACKDATE_MS } from './signing.ts'
+import { scanOriginDirectory } from './survey.ts'
+import { hideUnpublishedVersions, mergeTombstoneStores, TombstoneCache, type TombstoneStore } from './tombstones.ts'
+import { createInHouseModuleUpstream, createInHouseProviderUpstream } from './upstreams.ts'
 
 /** Requests for unknown addresses cause at most one scan of the directory in this time. */
 const MIN_SCAN_INTERVAL_MS = 60_000
 const MAX_LOGGED_PROBLEMS = 10_000
 
-export interface InHouseParts extends ModuleParts {
+export interface InHouseOriginParts extends ModuleUnpackingParts {
   readonly config: Config
   /** In a fleet, published versions go here instead of the directory. */
-  readonly bucket: BucketStore | undefined
+  readonly bucket: BucketReleaseStore | undefined
   /** The key for origins that configure none. */
   readonly ownKey: () => Promise<PrivateKey>
   /** True if the key file was read successfully before. */
@@ -58,15 +58,15 @@ export interface InHouseOrigin {
   readonly moduleHosts: readonly Hostname[]
   /** The origins that serve a module copied into this origin's directory. */
   readonly directoryHosts: readonly Hostname[]
-  readonly index: PublishedIndex
-  readonly tombstones: Tombstones
+  readonly index: PublishedItemIndex
+  readonly tombstones: TombstoneCache
   /** For the directory, then for the bucket of a fleet. */
-  readonly removers: readonly ReleaseRemover[]
-  readonly keys: Pick<OriginKeys, 'describe'>
+  readonly removers: readonly InHouseReleaseRemover[]
+  readonly keys: Pick<OriginSigningKeys, 'describe'>
   /** @throws MirrorError `STORAGE_FAILED` if the directory has lost everything that was published to it */
   assertMounted(): Promise<void>
   /** @throws MirrorError `REQUEST_INVALID`, `VERSION_EXISTS`, `ORIGIN_KEY_UNUSABLE`, `STORAGE_*`, `BUCKET_*` */
-  publish(upload: Upload): Promise<PublishResult>
+  publish(upload: PublishUpload): Promise<PublishResult>
   /** Opens the signing key, deletes partial copies, and logs what is wrong in the directory. Never rejects. */
   start(): Promise<void>
 }
@@ -79,43 +79,50 @@ export async function openOriginDirectory(
     report,
     hasWorked,
     ...parts
-  }: ModuleParts &
-    Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem; tombstones?: TombstoneStore | undefined },
+  }: ModuleUnpackingParts &
+    Pick<InHouseOriginParts, 'config' | 'hasWorked'> & {
+      report: FileProblemReporter
+      tombstones?: TombstoneStore | undefined
+    },
 ) {
   const { origins, archives, dataDir, stateDir } = config
   const settings = origins[hostname]
   if (settings?.filesystem === undefined) throw new Error(`${hostname} has no directory`)
   const { filesystem, verification } = settings
-  const originKeys = await readOriginKeys(hostname, settings, hasWorked)
+  const originKeys = await readOriginSigningKeys(hostname, settings, hasWorked)
   const keys = originKeys.publishers
-  const directory = new Directory(filesystem, report)
+  const directory = new OriginDirectory(filesystem, report)
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
   const { minFree } = archives
   const storeParts = { ...parts, needsSignature: keys !== undefined, minFree, dataDir }
-  const store = new DirectoryStore({ ...storeParts, directory })
-  const onDisk = new DirectoryTombstones({ hostname, root: filesystem, stateDir, report })
+  const store = new DirectoryReleaseStore({ ...storeParts, directory })
+  const onDisk = new DirectoryTombstoneStore({ hostname, root: filesystem, stateDir, report })
   // A fleet may have begun as a single mirror.
-  const tombstones = new Tombstones(parts.tombstones ? withEarlier(parts.tombstones, onDisk) : onDisk)
+  const tombstones = new TombstoneCache(parts.tombstones ? mergeTombstoneStores(parts.tombstones, onDisk) : onDisk)
   return {
     root: filesystem,
     hosts,
     rules: { keys, expiredKeys: verification.expiredKeys },
     originKeys,
-    store: hideUnpublished(store, tombstones, report),
+    store: hideUnpublishedVersions(store, tombstones, report),
     tombstones,
     deleteAbandoned: () => store.deleteAbandoned(),
-    scan: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
+    scan: (signal: AbortSignal) => scanOriginDirectory(directory, { hostname, hosts, signal }),
     /** Everything that the directory serves, with a warning for each path that the mirror is not allowed to read. */
-    async list(signal: AbortSignal): Promise<Published> {
+    async list(signal: AbortSignal): Promise<InHouseItemListing> {
       const denied = new Set<string>()
-      const watched = new Directory(filesystem, (problem) => {
+      const watched = new OriginDirectory(filesystem, (problem) => {
         report(problem)
         if (problem.isDenied) denied.add(problem.path)
       })
-      const source = hideUnpublished(new DirectoryStore({ ...storeParts, directory: watched }), tombstones, report)
-      const items = await listItems(
+      const source = hideUnpublishedVersions(
+        new DirectoryReleaseStore({ ...storeParts, directory: watched }),
+        tombstones,
+        report,
+      )
+      const items = await listPublishedItems(
         source,
-        await unlessMissing(surveyDirectory(watched, { hostname, hosts, signal }), []),
+        await fallbackIfMissing(scanOriginDirectory(watched, { hostname, hosts, signal }), []),
       )
       const explain = (path: string): string =>
         `${path} of ${hostname} is left out unless it is cached: give the mirror's user read access to it`
@@ -125,7 +132,7 @@ export async function openOriginDirectory(
 }
 
 /** Opens an in-house origin. Nothing runs until `start`. @throws MirrorError `CONFIGURATION` */
-export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts): Promise<InHouseOrigin> {
+export async function openInHouseOrigin(hostname: Hostname, parts: InHouseOriginParts): Promise<InHouseOrigin> {
   const { bucket, ownKey, limits, records, shutdown, log } = parts
   const directory = await openOriginDirectory(hostname, {
     ...parts,
@@ -133,7 +140,8 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     tombstones: bucket?.removal.createTombstoneStore(hostname),
   })
   const { root, rules, originKeys, tombstones } = directory
-  const store = bucket === undefined ? directory.store : combine(hideUnpublished(bucket, tombstones), directory.store)
+  const store =
+    bucket === undefined ? directory.store : combine(hideUnpublishedVersions(bucket, tombstones), directory.store)
   const signingKey = async (): Promise<PrivateKey> => originKeys.signingKey ?? (await ownKey())
   const warn = (what: string) => (err: unknown) => {
     if (!shutdown.aborted) log.warn({ origin: hostname, err }, `could not ${what} of an in-house origin`)
@@ -142,7 +150,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
   const scan = async (): Promise<void> => {
     if (performance.now() < nextScanAt) return
     nextScanAt = performance.now() + MIN_SCAN_INTERVAL_MS
-    const items = await unlessMissing(directory.scan(shutdown), undefined)
+    const items = await fallbackIfMissing(directory.scan(shutdown), undefined)
     if (items === undefined && bucket === undefined) {
       const message =
         'the directory of an in-house origin does not exist; create or mount it, or publish a first version'
@@ -153,11 +161,11 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       await (item.kind === 'provider' ? directory.store.providers(item.address) : directory.store.modules(item.address))
     }
   }
-  const index = new PublishedIndex(async () => {
+  const index = new PublishedItemIndex(async () => {
     const copied = await directory.list(shutdown)
     if (bucket === undefined) return copied
     const [published, unpublished] = [await bucket.listItems(hostname), await tombstones.recent()]
-    const versionOf = ({ name }: PublishedItem): string => name.split(' ', 2).join(' ')
+    const versionOf = ({ name }: InHouseItem): string => name.split(' ', 2).join(' ')
     const versions = new Set(published.map(versionOf))
     const items = [
       ...published.filter((item) => !unpublished.has(versionOf(item))),
@@ -172,27 +180,27 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     signingKey,
     assertKeysUsable: originKeys.assertUsable,
     // All Terramirror releases must sign identically, so in a fleet only the bucket's record backdates a signature.
-    backdateMs: bucket === undefined ? CLOCK_SKEW_MS : 0,
+    backdateMs: bucket === undefined ? SIGNATURE_BACKDATE_MS : 0,
     maxArchiveBytes: limits.downloadBytes,
     onNotFound: () => void scan().catch(warn('read the directory')),
   }
   const publishedMarkerKey = ['published-to', hash('sha256', root)]
   const assertMounted = async (): Promise<void> => {
     if (bucket !== undefined || (await records.get(publishedMarkerKey)) === undefined) return
-    if (!(await withStorageErrors('read', root, () => isVacant(root)))) return
+    if (!(await withStorageErrors('read', root, () => isDirectoryMissingOrEmpty(root)))) return
     const message = `${root} is missing or empty, although versions were published to it; mount or restore it, or start over with mkdir -p ${root}/modules`
     throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
   }
   return {
-    providers: createProviderUpstream(upstreamParts),
-    modules: createModuleUpstream(upstreamParts),
+    providers: createInHouseProviderUpstream(upstreamParts),
+    modules: createInHouseModuleUpstream(upstreamParts),
     moduleHosts: bucket === undefined ? directory.hosts : [hostname],
     keys: originKeys,
     directoryHosts: directory.hosts,
     index,
     tombstones,
     removers: [
-      new DirectoryRemoval(root, { isOptional: bucket !== undefined }),
+      new DirectoryReleaseRemover(root, { isOptional: bucket !== undefined }),
       ...(bucket === undefined ? [] : [bucket.removal]),
     ],
     assertMounted,
@@ -205,7 +213,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       // Files published to an empty mount point disappear when the volume is mounted again.
       await assertMounted()
       if (bucket === undefined) await withStorageErrors('publish to', root, () => mkdir(root, { recursive: true }))
-      const result = await publish(upload, { ...parts, ...rules, store }).finally(() => index.invalidate())
+      const result = await validateAndPublish(upload, { ...parts, ...rules, store }).finally(() => index.invalidate())
       if (bucket === undefined) await records.put(publishedMarkerKey, { root }).catch(warn('remember the directory'))
       return result
     },
@@ -226,9 +234,9 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
 }
 
 /** Reads from both, and writes to the bucket. A fleet that only publishes needs no directory. */
-function combine(bucket: ReleaseStore, directory: ReleaseStore): ReleaseStore {
+function combine(bucket: InHouseReleaseStore, directory: InHouseReleaseStore): InHouseReleaseStore {
   const merge = async <T extends { version: string }>(published: Promise<T[]>, copied: Promise<T[]>): Promise<T[]> => {
-    const all = await Promise.all([unlessMissing(copied, []), published])
+    const all = await Promise.all([fallbackIfMissing(copied, []), published])
     return [...new Map(all.flat().map((release) => [release.version, release])).values()]
   }
   return {
@@ -240,10 +248,10 @@ function combine(bucket: ReleaseStore, directory: ReleaseStore): ReleaseStore {
 }
 
 /** The directory is read every few seconds, and would repeat its problems each time. */
-function logOnce(origin: Hostname, log: Log): ReportProblem {
+function logOnce(origin: Hostname, log: Log): FileProblemReporter {
   const logged = new Set<string>()
-  return (problem: FileProblem) => {
-    const line = formatProblem(problem)
+  return (problem: OriginFileProblem) => {
+    const line = formatFileProblem(problem)
     if (logged.has(line)) return
     if (logged.size === MAX_LOGGED_PROBLEMS) logged.clear()
     logged.add(line)

@@ -1,47 +1,47 @@
 import { hash } from 'node:crypto'
 import type { PrivateKey } from 'openpgp'
-import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/until-aborted.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
-import type { ListPublished } from '../operations/published.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { ListInHouseItems } from '../operations/published.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
-import type { Workspaces } from '../upstream/module-source/workspace.ts'
-import type { ModuleLimits } from '../upstream/module-upstream.ts'
-import type { OriginStates } from '../upstream/origin-states.ts'
-import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
+import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
+import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
+import type { OriginHealthTracker } from '../upstream/origin-states.ts'
+import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/watched-upstream.ts'
 import { type InHouseOrigin, openInHouseOrigin } from './origin.ts'
-import { openOwnKey, signChecksums } from './signing.ts'
+import { loadOrCreateSigningKey, signChecksums } from './signing.ts'
 
 /** The caller closes all of these. */
-export interface InHouseOriginsParts {
+export interface InHouseOriginSetParts {
   /** A reload replaces its sections. */
   readonly config: Config
   /** In `stateDir`. They remember which key files have worked, and which directories were published to. */
   readonly records: RecordStore
-  readonly workspaces: Workspaces
-  readonly limitsOf: (config: Config) => ModuleLimits
+  readonly workspaces: TempWorkspaceFactory
+  readonly limitsOf: (config: Config) => ModuleSizeLimits
   /** Undefined without other replicas. */
-  readonly sharedStore: SharedStore | undefined
-  readonly states: OriginStates
+  readonly sharedStore: FleetStore | undefined
+  readonly states: OriginHealthTracker
   readonly shutdown: AbortSignal
   readonly log: Log
 }
 
 /** The origins with the setting `filesystem`, and the mirror's signing key. */
-export class InHouseOrigins {
-  readonly #parts: InHouseOriginsParts
+export class InHouseOriginSet {
+  readonly #parts: InHouseOriginSetParts
   readonly #first = Promise.withResolvers<void>()
   #background: Promise<void> | undefined
   #origins: ReadonlyMap<Hostname, InHouseOrigin> = new Map()
   #ownKey: Promise<PrivateKey> | undefined
   #starting: Promise<unknown> = Promise.resolve()
 
-  constructor(parts: InHouseOriginsParts) {
+  constructor(parts: InHouseOriginSetParts) {
     this.#parts = parts
   }
 
@@ -60,11 +60,11 @@ export class InHouseOrigins {
   }
 
   /** An origin that fails or hangs does not affect the others. */
-  readonly listPublished: ListPublished = async ({ waitMs, isCurrent }) => {
+  readonly listPublished: ListInHouseItems = async ({ waitMs, isCurrent }) => {
     const lists = Array.from(this.#origins, async ([host, { index }]) => {
       if (isCurrent) index.invalidate()
       const signal = AbortSignal.timeout(waitMs)
-      return await untilAborted(index.recent(), signal).catch((error: unknown) => {
+      return await awaitUnlessAborted(index.recent(), signal).catch((error: unknown) => {
         const reason = signal.aborted ? 'it took too long' : error instanceof Error ? error.message : String(error)
         const warning = `only the cached items of ${host} are included, because its files could not be listed: ${reason}`
         return { items: [], warnings: [warning] }
@@ -106,8 +106,8 @@ export class InHouseOrigins {
         const { providers, modules } = origin
         opened.set(host, {
           ...origin,
-          providers: watchProviders(providers, watch),
-          modules: watchModules(modules, watch),
+          providers: trackProviderUpstreamHealth(providers, watch),
+          modules: trackModuleUpstreamHealth(modules, watch),
         })
         this.#starting = this.#starting.then(() =>
           Promise.all([origin.start(), this.#recordWorkingKeyFile(host, config)]),
@@ -141,7 +141,7 @@ export class InHouseOrigins {
     const hasWorked = async (file: string) => (await records.get(keyFileRecordKey(file))) !== undefined
     const parts = { ...shared, config, records, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
     // Only a fleet loads the code for buckets.
-    const bucket = sharedStore && new (await import('./bucket-store.ts')).BucketStore(sharedStore, parts)
+    const bucket = sharedStore && new (await import('./bucket-store.ts')).BucketReleaseStore(sharedStore, parts)
     return await openInHouseOrigin(hostname, { ...parts, bucket })
   }
 
@@ -160,8 +160,8 @@ export class InHouseOrigins {
     const { config, sharedStore } = this.#parts
     const open = async (): Promise<PrivateKey> =>
       sharedStore === undefined
-        ? await openOwnKey(config.stateDir)
-        : await (await import('./bucket-store.ts')).openSharedKey(sharedStore)
+        ? await loadOrCreateSigningKey(config.stateDir)
+        : await (await import('./bucket-store.ts')).loadFleetSigningKey(sharedStore)
     this.#ownKey ??= open().catch((error: unknown) => {
       this.#ownKey = undefined
       throw error

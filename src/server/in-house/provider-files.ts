@@ -5,16 +5,20 @@ import { crc32 } from 'node:zlib'
 import { openPromise } from 'yauzl'
 import { z } from 'zod'
 import { isMirrorError } from '../../base/errors.ts'
-import { firstPiece } from '../../base/files/first-piece.ts'
+import { readFirstChunk } from '../../base/files/first-piece.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
-import { digestOf } from '../../terraform/protocol/package-hash.ts'
+import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
-import { PACKAGE_NAME, parseReleaseFile, type ReleaseFile } from '../../terraform/protocol/release-files.ts'
+import {
+  type ParsedReleaseFileName,
+  PROVIDER_ZIP_NAME_TEMPLATE,
+  parseReleaseFileName,
+} from '../../terraform/protocol/release-files.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import { findUnsafety } from '../../terraform/verify/package-safety.ts'
+import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
-import { type Directory, type Entry, inspectOnce } from './directory.ts'
-import type { FileProblem, ProviderPackage, ProviderRelease } from './releases.ts'
+import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './directory.ts'
+import type { InHouseProviderPackage, InHouseProviderRelease, OriginFileProblem } from './releases.ts'
 
 /** The limit for SHA256SUMS, a signature or a manifest. */
 const MAX_METADATA_BYTES = 1_000_000
@@ -28,23 +32,23 @@ const ManifestSchema = z.object({
   metadata: z.object({ protocol_versions: z.array(z.string().regex(/^\d+(\.\d+)?$/)).min(1) }),
 })
 
-export interface ProviderReading {
-  readonly directory: Directory
+export interface ProviderReadOptions {
+  readonly directory: OriginDirectory
   readonly type: string
   /** True if the origin has `keys`. A release is then incomplete without SHA256SUMS and a signature. */
   readonly needsSignature: boolean
 }
 
-type NamedFile = Entry & ReleaseFile
+type NamedFile = OriginDirectoryEntry & ParsedReleaseFileName
 
 /** Groups the files of one provider into releases. Reports every file that cannot be served. */
 export async function readProviderReleases(
-  entries: readonly Entry[],
-  options: ProviderReading,
-): Promise<ProviderRelease[]> {
+  entries: readonly OriginDirectoryEntry[],
+  options: ProviderReadOptions,
+): Promise<InHouseProviderRelease[]> {
   const files = entries.flatMap((entry) => identifyFile(entry, options) ?? [])
   const unversioned = files.filter(({ release }) => release === undefined)
-  const releases: ProviderRelease[] = []
+  const releases: InHouseProviderRelease[] = []
   for (const [version, all] of Map.groupBy(files, ({ release }) => release?.version)) {
     if (version === undefined) continue
     const own = withOneSpelling(version, all, options)
@@ -56,29 +60,32 @@ export async function readProviderReleases(
 }
 
 /** The lines of a SHA256SUMS that belong to one version. @throws MirrorError `CHECKSUMS_INVALID` */
-export function digestsOfVersion(sums: Buffer, version: Version): Map<string, Sha256> {
+export function parseChecksumsForVersion(sums: Buffer, version: Version): Map<string, Sha256> {
   return new Map(
-    [...parseSha256Sums(sums).entries].filter(([name]) => parseReleaseFile(name)?.release?.version === version),
+    [...parseSha256Sums(sums).entries].filter(([name]) => parseReleaseFileName(name)?.release?.version === version),
   )
 }
 
 /** Undefined for other files, of which GoReleaser and `providers mirror` leave many. */
-function identifyFile(entry: Entry, { directory: { report }, type }: ProviderReading): NamedFile | undefined {
+function identifyFile(
+  entry: OriginDirectoryEntry,
+  { directory: { report }, type }: ProviderReadOptions,
+): NamedFile | undefined {
   const { path, name } = entry
-  const file = parseReleaseFile(name)
+  const file = parseReleaseFileName(name)
   if (file !== undefined && (file.release?.type ?? type) === type) return { ...entry, ...file }
   if (file !== undefined) {
     const text = `belongs to the provider ${file.release?.type}, not to ${type}`
     report({ path, level: 'rejected', text, remedy: 'Use the address or directory that ends in its type.' })
   } else if (/\.(?:zip|tar\.gz|tgz)$/i.test(name) || UNPACKED.test(path)) {
-    const remedy = `Pack the provider as ${PACKAGE_NAME}.`
+    const remedy = `Pack the provider as ${PROVIDER_ZIP_NAME_TEMPLATE}.`
     report({ path, level: 'rejected', text: 'does not have the name of a provider package', remedy })
   }
   return undefined
 }
 
 /** The canonical spelling wins: `1.2.0` over `v1.2.0`. */
-function withOneSpelling(version: Version, files: NamedFile[], { directory }: ProviderReading): NamedFile[] {
+function withOneSpelling(version: Version, files: NamedFile[], { directory }: ProviderReadOptions): NamedFile[] {
   const packages = files.filter(({ role }) => role === 'package')
   const spellings = packages.map(({ release }) => release?.spelling)
   const spelling = spellings.includes(version) ? version : spellings[0]
@@ -91,7 +98,11 @@ function withOneSpelling(version: Version, files: NamedFile[], { directory }: Pr
   return files.filter(isChosen)
 }
 
-async function readRelease(version: Version, files: NamedFile[], options: ProviderReading): Promise<ProviderRelease> {
+async function readRelease(
+  version: Version,
+  files: NamedFile[],
+  options: ProviderReadOptions,
+): Promise<InHouseProviderRelease> {
   const { directory, needsSignature } = options
   const [sumsFile, signatureFile, manifestFile] = ['sums', 'signature', 'manifest'].map((role) =>
     files.find((file) => file.role === role),
@@ -119,7 +130,7 @@ async function readRelease(version: Version, files: NamedFile[], options: Provid
   }
   const digests = sumsFile && sums && readDigests(sumsFile, { sums, version, zips }, directory)
   if (sumsFile !== undefined && digests === undefined) return release
-  const packages = new Map<string, ProviderPackage>()
+  const packages = new Map<string, InHouseProviderPackage>()
   for (const zip of zips) {
     const { platform, path, name, absolutePath, stats } = zip
     if (platform === undefined) continue
@@ -130,26 +141,33 @@ async function readRelease(version: Version, files: NamedFile[], options: Provid
     for (const problem of problems ?? []) directory.report({ ...problem, path })
     if (problems === undefined || problems.some(({ level }) => level === 'rejected')) continue
     const read = () => createReadStream(absolutePath)
-    const digest = async () => digests?.get(name) ?? (await inspectOnce('digest', zip, () => digestOf(read())))
-    const unlisted = digests ? {} : { findDamage: () => inspectOnce('damage', zip, () => findDamage(absolutePath)) }
+    const digest = async () =>
+      digests?.get(name) ?? (await memoizeFileInspection('digest', zip, () => computeStreamSha256(read())))
+    const unlisted = digests
+      ? {}
+      : { findDamage: () => memoizeFileInspection('damage', zip, () => findDamage(absolutePath)) }
     packages.set(formatPlatform(platform), { platform, filename: name, size: stats.size, digest, read, ...unlisted })
   }
   return { ...release, packages: [...packages.values()] }
 }
 
-async function readMetadata(file: Entry, directory: Directory): Promise<Buffer | undefined> {
+async function readMetadata(file: OriginDirectoryEntry, directory: OriginDirectory): Promise<Buffer | undefined> {
   const { path, absolutePath, stats } = file
   if (stats.size <= MAX_METADATA_BYTES) {
     return await directory.unlessUnreadable(
       path,
-      inspectOnce('content', file, () => readFile(absolutePath), stats.size),
+      memoizeFileInspection('content', file, () => readFile(absolutePath), stats.size),
     )
   }
   directory.report({ path, level: 'rejected', text: 'is larger than 1 MB', remedy: 'Replace it with the right file.' })
   return undefined
 }
 
-function readProtocols({ path }: Entry, manifest: Buffer | undefined, { report }: Directory): string[] | undefined {
+function readProtocols(
+  { path }: OriginDirectoryEntry,
+  manifest: Buffer | undefined,
+  { report }: OriginDirectory,
+): string[] | undefined {
   try {
     return ManifestSchema.parse(JSON.parse(new TextDecoder().decode(manifest))).metadata.protocol_versions
   } catch {
@@ -161,14 +179,14 @@ function readProtocols({ path }: Entry, manifest: Buffer | undefined, { report }
 
 /** Undefined if the file is unusable. */
 function readDigests(
-  { path }: Entry,
-  { sums, version, zips }: { sums: Buffer; version: Version; zips: readonly Entry[] },
-  { report }: Directory,
+  { path }: OriginDirectoryEntry,
+  { sums, version, zips }: { sums: Buffer; version: Version; zips: readonly OriginDirectoryEntry[] },
+  { report }: OriginDirectory,
 ): Map<string, Sha256> | undefined {
   try {
-    const digests = digestsOfVersion(sums, version)
+    const digests = parseChecksumsForVersion(sums, version)
     const missing = [...digests.keys()].filter(
-      (name) => parseReleaseFile(name)?.role === 'package' && !zips.some((zip) => zip.name === name),
+      (name) => parseReleaseFileName(name)?.role === 'package' && !zips.some((zip) => zip.name === name),
     )
     if (missing.length > 0) {
       const text = `lists packages that are missing: ${missing.join(', ')}`
@@ -183,17 +201,17 @@ function readDigests(
   }
 }
 
-type ZipProblem = Omit<FileProblem, 'path'>
+type ZipProblem = Omit<OriginFileProblem, 'path'>
 
 interface ZipContext {
   readonly type: string
   readonly platform: Platform
   readonly digests: ReadonlyMap<string, Sha256> | undefined
   /** The package that the release already has for this platform. */
-  readonly first: ProviderPackage | undefined
+  readonly first: InHouseProviderPackage | undefined
 }
 
-async function findProblems(zip: Entry, context: ZipContext): Promise<ZipProblem[]> {
+async function findProblems(zip: OriginDirectoryEntry, context: ZipContext): Promise<ZipProblem[]> {
   const { first, digests } = context
   if (first !== undefined) {
     return [{ level: 'rejected', text: `is a second copy of ${first.filename}`, remedy: 'Delete one of the two.' }]
@@ -202,12 +220,12 @@ async function findProblems(zip: Entry, context: ZipContext): Promise<ZipProblem
     const remedy = 'Create SHA256SUMS again with all packages, under their current names.'
     return [{ level: 'rejected', text: 'is not listed in SHA256SUMS', remedy }]
   }
-  return await inspectOnce('package', zip, () => inspectZip(zip.absolutePath, context))
+  return await memoizeFileInspection('package', zip, () => inspectZip(zip.absolutePath, context))
 }
 
 /** The cache does not check signed archives for safety, and the mirror must not sign an unsafe one. */
 async function inspectZip(path: string, { type, platform }: ZipContext): Promise<ZipProblem[]> {
-  const unsafeEntry = await findUnsafety(path)
+  const unsafeEntry = await findZipSafetyProblem(path)
   if (unsafeEntry !== undefined) {
     const remedy = 'Wait until the copy has finished, or pack it again with plain files only.'
     return [{ level: 'rejected', text: `is incomplete or unsafe: ${unsafeEntry}`, remedy }]
@@ -227,7 +245,7 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
       // Damage is reported elsewhere.
       const header = await zip
         .openReadStreamPromise(entry)
-        .then(firstPiece)
+        .then(readFirstChunk)
         .catch(() => undefined)
       found.push({ name, isExecutable, header: header && Buffer.from(header.subarray(0, 20)) })
     }

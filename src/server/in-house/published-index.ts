@@ -1,8 +1,8 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { inBatches } from '../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../base/concurrency/in-batches.ts'
 import { formatItemName, type ItemAddress } from '../../terraform/protocol/item-address.ts'
-import type { Published, PublishedItem } from '../operations/published.ts'
-import type { ReleaseSource } from './releases.ts'
+import type { InHouseItem, InHouseItemListing } from '../operations/published.ts'
+import type { InHouseReleaseSource } from './releases.ts'
 
 /** Matches how long an in-house version list is cached. */
 const MIN_REUSE_MS = 2_000
@@ -14,20 +14,23 @@ const MAX_REUSE_MS = 15_000
 const MAX_WAIT_MS = 1_000
 
 /** Caches the list of an in-house origin's items for a few seconds. It costs nothing until it is used. */
-export class PublishedIndex {
-  readonly #read: () => Promise<Published>
-  #state: { last?: { published: Published; freshUntil: number }; reading?: Promise<Published> | undefined } = {}
+export class PublishedItemIndex {
+  readonly #read: () => Promise<InHouseItemListing>
+  #state: {
+    last?: { published: InHouseItemListing; freshUntil: number }
+    reading?: Promise<InHouseItemListing> | undefined
+  } = {}
 
-  constructor(read: () => Promise<Published>) {
+  constructor(read: () => Promise<InHouseItemListing>) {
     this.#read = read
   }
 
   /** @throws what `read` throws */
-  async recent(): Promise<Published> {
+  async recent(): Promise<InHouseItemListing> {
     const state = this.#state
     const { last } = state
     if (last !== undefined && performance.now() < last.freshUntil) return last.published
-    const update = async (): Promise<Published> => {
+    const update = async (): Promise<InHouseItemListing> => {
       const startedAt = performance.now()
       const published = await this.#read()
       const reuseMs = Math.min(MAX_REUSE_MS, REUSE_FACTOR * (performance.now() - startedAt))
@@ -48,8 +51,11 @@ export class PublishedIndex {
 }
 
 /** The packages and module versions that a source serves under these addresses. */
-export async function listItems(source: ReleaseSource, addresses: readonly ItemAddress[]): Promise<PublishedItem[]> {
-  const itemsOf = async (item: ItemAddress): Promise<PublishedItem[]> => {
+export async function listPublishedItems(
+  source: InHouseReleaseSource,
+  addresses: readonly ItemAddress[],
+): Promise<InHouseItem[]> {
+  const itemsOf = async (item: ItemAddress): Promise<InHouseItem[]> => {
     const { kind } = item
     if (kind === 'module') {
       const releases = (await source.modules(item.address)).filter(({ isComplete }) => isComplete)
@@ -63,5 +69,5 @@ export async function listItems(source: ReleaseSource, addresses: readonly ItemA
       }),
     )
   }
-  return (await Array.fromAsync(inBatches(addresses, itemsOf))).flat()
+  return (await Array.fromAsync(mapInBatches(addresses, itemsOf))).flat()
 }

@@ -4,30 +4,39 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import type { PublishResult } from '../../admin-api/publish.ts'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { storageError } from '../../base/files/storage-error.ts'
-import { packTar, type TarFile, unpackTar } from '../../base/files/tar.ts'
-import { checkModule } from '../../terraform/hcl/module-check.ts'
+import { toStorageError } from '../../base/files/storage-error.ts'
+import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
+import { checkModulePackage } from '../../terraform/hcl/module-check.ts'
 import { formatItemAddress, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { listedFiles, PACKAGE_NAME, parseReleaseFile } from '../../terraform/protocol/release-files.ts'
-import { checkPlatforms } from '../../terraform/protocol/release-platforms.ts'
-import { comparePrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
-import type { ModuleTree } from '../upstream/module-upstream.ts'
-import { Directory } from './directory.ts'
-import { type ModuleParts, openModuleArchive } from './module-trees.ts'
-import { readProviderReleases } from './provider-files.ts'
-import { checkModuleTree, checkProviderRelease, findSignatureFault, type ReleaseRules } from './release-check.ts'
 import {
-  type FileProblem,
-  formatProblem,
-  type ModuleRelease,
-  type ProviderRelease,
-  type ReleaseSource,
-  type ReleaseStore,
+  listFilesInChecksums,
+  PROVIDER_ZIP_NAME_TEMPLATE,
+  parseReleaseFileName,
+} from '../../terraform/protocol/release-files.ts'
+import { findReleasePlatformProblems } from '../../terraform/protocol/release-platforms.ts'
+import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
+import type { ModuleFileTree } from '../upstream/module-upstream.ts'
+import { OriginDirectory } from './directory.ts'
+import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
+import { readProviderReleases } from './provider-files.ts'
+import {
+  checkProviderRelease,
+  findBrokenModuleLinks,
+  findSignatureProblem,
+  type PublisherSignatureRules,
+} from './release-check.ts'
+import {
+  formatFileProblem,
+  type InHouseModuleRelease,
+  type InHouseProviderRelease,
+  type InHouseReleaseSource,
+  type InHouseReleaseStore,
+  type OriginFileProblem,
 } from './releases.ts'
 
 const MAX_FILES = 100
@@ -35,16 +44,16 @@ const MAX_FILES = 100
 const MAX_RELEASE_ARCHIVES = 4
 
 /** Identifies a version's content: the SHA-256 of each package by platform, or the digest of a module's files. */
-export type Digests = ReadonlyMap<string, string>
+export type VersionContentDigests = ReadonlyMap<string, string>
 
-export interface PublisherParts extends ModuleParts, ReleaseRules {
-  readonly store: ReleaseStore
+export interface PublisherParts extends ModuleUnpackingParts, PublisherSignatureRules {
+  readonly store: InHouseReleaseStore
   /** In a fleet, the part of `store` that all replicas have. */
-  readonly bucket: ReleaseSource | undefined
+  readonly bucket: InHouseReleaseSource | undefined
 }
 
 /** One request to publish. */
-export interface Upload {
+export interface PublishUpload {
   readonly item: ItemScope
   /** For a provider, a tar of its release files. For a module, a tar or zip of its directory. */
   readonly body: AsyncIterable<Uint8Array>
@@ -54,26 +63,26 @@ export interface Upload {
    * The digests that clients have already installed for a version, even if the origin has lost its files since.
    * @throws MirrorError `VERSION_EXISTS` if it was unpublished
    */
-  readonly findInstalled: (item: ItemVersion) => Promise<Digests>
+  readonly findInstalled: (item: ItemVersion) => Promise<VersionContentDigests>
   readonly signal: AbortSignal
 }
 
 /** A validated upload. */
 interface Candidate {
   readonly item: ItemVersion
-  readonly digests: Digests
+  readonly digests: VersionContentDigests
   /** Undefined if the source does not have the version. */
-  findPublished(source: ReleaseSource): Promise<Digests | undefined>
+  findPublished(source: InHouseReleaseSource): Promise<VersionContentDigests | undefined>
   add(): Promise<boolean>
 }
 
-const serialByAddress = new SerialByKey()
+const serialByAddress = new KeyedMutex()
 
 /**
  * Validates an upload in a temporary directory, then adds it to the origin in one step.
  * @throws MirrorError `REQUEST_INVALID` with everything that is wrong; `VERSION_EXISTS`, `STORAGE_*`, `BUCKET_*`
  */
-export async function publish(upload: Upload, parts: PublisherParts): Promise<PublishResult> {
+export async function validateAndPublish(upload: PublishUpload, parts: PublisherParts): Promise<PublishResult> {
   const { item } = upload
   await using workspace = await parts.workspaces.create()
   return await workspace.run(() =>
@@ -83,30 +92,31 @@ export async function publish(upload: Upload, parts: PublisherParts): Promise<Pu
   )
 }
 
-type Staging = Upload & { readonly path: string }
+type Staging = PublishUpload & { readonly path: string }
 
 async function publishProvider(address: ProviderAddress, upload: Staging, parts: PublisherParts) {
   const { store, keys, limits } = parts
   await receiveFiles(upload, limits.downloadBytes)
-  const problems: FileProblem[] = []
-  const directory = new Directory(upload.path, (problem) => problems.push(problem))
+  const problems: OriginFileProblem[] = []
+  const directory = new OriginDirectory(upload.path, (problem) => problems.push(problem))
   const files = await directory.list('')
   const releases = await readProviderReleases(files, { directory, type: address.type, needsSignature: !!keys })
   for (const release of releases) problems.push(...(await checkProviderRelease(release, parts)))
   assertAcceptable(problems)
   const [release, ...others] = releases
-  if (release === undefined || release.packages.length === 0) throw invalid([`no file is named ${PACKAGE_NAME}`])
+  if (release === undefined || release.packages.length === 0)
+    throw invalid([`no file is named ${PROVIDER_ZIP_NAME_TEMPLATE}`])
   const { version } = release
   if (others.length > 0 || (upload.item.version ?? version) !== version) {
     const found = releases.map((each) => each.version).join(' and ')
     throw invalid([`the files belong to ${found}; upload only the files of ${upload.item.version ?? 'one version'}`])
   }
-  const misnamed = checkPlatforms(
+  const misnamed = findReleasePlatformProblems(
     files.map(({ name }) => name),
-    listedFiles(release.sums?.toString() ?? ''),
+    listFilesInChecksums(release.sums?.toString() ?? ''),
   )
   assertUsableUnlessForced(
-    [...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatProblem)],
+    [...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatFileProblem)],
     upload,
   )
   const paths = files.map(({ absolutePath }) => absolutePath)
@@ -116,14 +126,14 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     digests,
     async findPublished(source) {
       const published = findRelease(await source.providers(address), upload, version)
-      const fault = published && (await findSignatureFault(published, parts))
+      const fault = published && (await findSignatureProblem(published, parts))
       if (fault === undefined) return published && (await packageDigests(published))
       const subject = { address: formatItemAddress(upload.item), version }
       throw versionExists(subject, `the stored copy has no valid signature for the origin's "keys" (${fault})`)
     },
     add: () => store.addProvider(address, release, paths),
   })
-  return { ...result, platforms: [...digests.keys()], warnings: [...misnamed, ...problems.map(formatProblem)] }
+  return { ...result, platforms: [...digests.keys()], warnings: [...misnamed, ...problems.map(formatFileProblem)] }
 }
 
 async function publishModule(address: ModuleAddress, upload: Staging, parts: PublisherParts) {
@@ -134,19 +144,19 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   await using tree = await openModuleArchive(() => body, parts, signal).catch((error: unknown) => {
     throw isMirrorError(error) && error.is('MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
   })
-  assertAcceptable(checkModuleTree('the module', tree))
-  const findings = await checkModule(tree.files, { signal })
+  assertAcceptable(findBrokenModuleLinks('the module', tree))
+  const findings = await checkModulePackage(tree.files, { signal })
   const warnings = [...assertUsableUnlessForced(findings.errors, upload), ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
   await pipeline(packTar(toTarFiles(tree)), createGzip(), createWriteStream(archive), { signal })
   const result = await addOnce(upload, parts, {
     item: { kind: 'module', address, version },
-    digests: moduleDigests(tree),
+    digests: getModuleContentDigests(tree),
     async findPublished(source) {
       const published = findRelease(await source.modules(address), upload, version)
       if (!published?.isComplete) return published && new Map()
       await using files = await published.open(signal)
-      return moduleDigests(files)
+      return getModuleContentDigests(files)
     },
     add: () => store.addModule(address, version, archive),
   })
@@ -157,12 +167,12 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
  * Constraints treat `1.2.0`, `1.2.0+2` and `1.2.0.0` as equal, so one could displace another.
  * @throws MirrorError `VERSION_EXISTS`
  */
-function findRelease<T extends ProviderRelease | ModuleRelease>(
+function findRelease<T extends InHouseProviderRelease | InHouseModuleRelease>(
   releases: readonly T[],
-  { item }: Upload,
+  { item }: PublishUpload,
   version: Version,
 ) {
-  const alike = releases.filter((each) => comparePrecedence(each.version, version) === 0)
+  const alike = releases.filter((each) => compareVersionPrecedence(each.version, version) === 0)
   const found = alike.find((each) => each.version === version)
   if (found?.denied) throw found.denied
   if (found !== undefined || alike[0] === undefined) return found
@@ -172,13 +182,15 @@ function findRelease<T extends ProviderRelease | ModuleRelease>(
 
 /** @throws MirrorError `VERSION_EXISTS` */
 function addOnce(
-  { findInstalled, signal }: Upload,
+  { findInstalled, signal }: PublishUpload,
   { store, bucket }: PublisherParts,
   { item, digests, findPublished, add }: Candidate,
 ) {
   const subject = { address: formatItemAddress(item), version: item.version }
-  const isContained = (other: Digests): boolean => [...other].every(([name, digest]) => digests.get(name) === digest)
-  const isSame = (other: Digests | undefined): boolean => other?.size === digests.size && isContained(other)
+  const isContained = (other: VersionContentDigests): boolean =>
+    [...other].every(([name, digest]) => digests.get(name) === digest)
+  const isSame = (other: VersionContentDigests | undefined): boolean =>
+    other?.size === digests.size && isContained(other)
   const adding = serialByAddress.run(subject.address.toLowerCase(), async () => {
     let published = await findPublished(store)
     // Other replicas may lack the files in this replica's directory.
@@ -195,7 +207,7 @@ function addOnce(
   })
   // Otherwise an error about a file of the origin would be reported with the workspace's path.
   return adding.catch((error: NodeJS.ErrnoException) => {
-    throw error.path === undefined ? error : storageError('read', error.path, error)
+    throw error.path === undefined ? error : toStorageError('read', error.path, error)
   })
 }
 
@@ -204,12 +216,14 @@ async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Prom
   const names = new Set<string>()
   let bytes = 0
   const damaged = () => invalid(['body: it is damaged, incomplete, or not a tar file'])
-  for await (const { name: written, isFile, isDirectory, size, content } of unpackTar(body, damaged)) {
+  for await (const { name: written, isFile, isDirectory, size, content } of readTarEntries(body, damaged)) {
     if (isDirectory) continue
     const name = written.replace(/^\.\//, '')
     const quoted = JSON.stringify(name.slice(0, 200))
-    if (!isFile || parseReleaseFile(name) === undefined) {
-      throw invalid([`${quoted} is not a file of a release: ${PACKAGE_NAME}, SHA256SUMS, its .sig or the manifest`])
+    if (!isFile || parseReleaseFileName(name) === undefined) {
+      throw invalid([
+        `${quoted} is not a file of a release: ${PROVIDER_ZIP_NAME_TEMPLATE}, SHA256SUMS, its .sig or the manifest`,
+      ])
     }
     if (names.has(name)) throw invalid([`${quoted} is in the upload twice`])
     bytes += size
@@ -221,30 +235,30 @@ async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Prom
   }
 }
 
-async function packageDigests({ packages }: ProviderRelease): Promise<Digests> {
+async function packageDigests({ packages }: InHouseProviderRelease): Promise<VersionContentDigests> {
   const digests = new Map<string, string>()
   for (const { platform, digest } of packages) digests.set(formatPlatform(platform), await digest())
   return digests
 }
 
-export function moduleDigests({ revision }: Pick<ModuleTree, 'revision'>): Digests {
+export function getModuleContentDigests({ revision }: Pick<ModuleFileTree, 'revision'>): VersionContentDigests {
   return new Map([['files', revision.kind === 'archive' ? revision.digest : revision.commit]])
 }
 
-async function* toTarFiles({ files }: ModuleTree): AsyncGenerator<TarFile> {
+async function* toTarFiles({ files }: ModuleFileTree): AsyncGenerator<TarInputFile> {
   for (const [name, { size, executable, read }] of files) {
     yield { name, size, mode: executable ? 0o755 : 0o644, content: read() }
   }
 }
 
 /** A published version can never be completed, so a missing part is an error too. */
-function assertAcceptable(problems: readonly FileProblem[]): void {
+function assertAcceptable(problems: readonly OriginFileProblem[]): void {
   const errors = problems.filter(({ level }) => level === 'rejected' || level === 'partial')
-  if (errors.length > 0) throw invalid(errors.map(formatProblem))
+  if (errors.length > 0) throw invalid(errors.map(formatFileProblem))
 }
 
 /** Returns the errors if `force` overrides them. */
-function assertUsableUnlessForced(errors: readonly string[], { force }: Upload): readonly string[] {
+function assertUsableUnlessForced(errors: readonly string[], { force }: PublishUpload): readonly string[] {
   if (errors.length > 0 && !force) throw invalid([...errors, 'If you are sure, pass --force (in the API, force=true).'])
   return errors
 }

@@ -1,28 +1,28 @@
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { forAddress, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { dispatchByItemKind, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
-import { ownCall } from '../mirror/call.ts'
-import type { CachedModules } from '../mirror/modules/cached-modules.ts'
-import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
-import type { Kinds } from '../operations/kinds/kind.ts'
-import type { PolicyReview } from '../operations/policy-review.ts'
-import type { InHouseOrigins } from './origins.ts'
-import { type Digests, moduleDigests } from './publisher.ts'
+import { createInternalContext } from '../mirror/call.ts'
+import type { ModuleStore } from '../mirror/modules/cached-modules.ts'
+import type { ProviderStore } from '../mirror/providers/cached-providers.ts'
+import type { OperationsByKind } from '../operations/kinds/kind.ts'
+import type { PolicyExplainer } from '../operations/policy-review.ts'
+import type { InHouseOriginSet } from './origins.ts'
+import { getModuleContentDigests, type VersionContentDigests } from './publisher.ts'
 
-export interface PublishingParts {
-  readonly inHouse: InHouseOrigins
-  readonly kinds: Kinds
-  readonly providerStore: CachedProviders
-  readonly moduleStore: CachedModules
-  readonly policyReview: PolicyReview
+export interface PublishOperationParts {
+  readonly inHouse: InHouseOriginSet
+  readonly kinds: OperationsByKind
+  readonly providerStore: ProviderStore
+  readonly moduleStore: ModuleStore
+  readonly policyReview: PolicyExplainer
   readonly shutdown: AbortSignal
   readonly log: Log
 }
 
 /** Publishes to in-house origins. This replica lists a new version before the request ends. */
-export function createPublish(parts: PublishingParts) {
+export function createPublishOperation(parts: PublishOperationParts) {
   const { inHouse, kinds, policyReview, shutdown, log } = parts
   return async (
     item: ItemScope,
@@ -45,8 +45,8 @@ export function createPublish(parts: PublishingParts) {
     const signal = AbortSignal.any([leaving, shutdown])
     const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
     const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
-    await forAddress(kinds, item)
-      .fetchList(ownCall())
+    await dispatchByItemKind(kinds, item)
+      .fetchList(createInternalContext())
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))
     // The version is published by now, so this must not fail the request.
     const warnings = await policyReview.reviewPublished(result.address, result.version).catch((err: unknown) => {
@@ -57,10 +57,13 @@ export function createPublish(parts: PublishingParts) {
   }
 }
 
-async function findInstalled(item: ItemVersion, { providerStore, moduleStore }: PublishingParts): Promise<Digests> {
+async function findInstalled(
+  item: ItemVersion,
+  { providerStore, moduleStore }: PublishOperationParts,
+): Promise<VersionContentDigests> {
   if (item.kind === 'module') {
     const record = await moduleStore.findIncludingRemoved(item)
-    return record === undefined ? new Map() : moduleDigests(record.state)
+    return record === undefined ? new Map() : getModuleContentDigests(record.state)
   }
   const { frozen, release } = await providerStore.find(item)
   const platforms = Object.entries((frozen && release?.platforms) ?? {})

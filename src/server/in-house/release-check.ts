@@ -1,28 +1,31 @@
 import { isMirrorError } from '../../base/errors.ts'
-import { digestOf } from '../../terraform/protocol/package-hash.ts'
+import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
-import type { ModuleTree } from '../upstream/module-upstream.ts'
-import type { FileProblem, ProviderRelease } from './releases.ts'
+import type { ModuleFileTree } from '../upstream/module-upstream.ts'
+import type { InHouseProviderRelease, OriginFileProblem } from './releases.ts'
 
-export interface ReleaseRules {
+export interface PublisherSignatureRules {
   /** The publishers' keys; undefined if the mirror signs. */
   readonly keys: readonly SigningKey[] | undefined
   readonly expiredKeys: 'accept' | 'refuse'
 }
 
 /** Verifies the signature and the digests of a release now. Otherwise the cache does that when a client requests it. */
-export async function checkProviderRelease(release: ProviderRelease, rules: ReleaseRules): Promise<FileProblem[]> {
+export async function checkProviderRelease(
+  release: InHouseProviderRelease,
+  rules: PublisherSignatureRules,
+): Promise<OriginFileProblem[]> {
   const { packages, sums, signature } = release
   const [first] = packages
-  const problems: FileProblem[] = []
+  const problems: OriginFileProblem[] = []
   for (const { filename: path, findDamage } of packages) {
     const damage = await findDamage?.()
     if (damage === undefined) continue
     problems.push({ path, level: 'rejected', text: `is damaged: ${damage}`, remedy: 'Copy or pack it again.' })
   }
   if (first === undefined || sums === undefined) return problems
-  const problem = signature && (await findSignatureFault(release, rules))
+  const problem = signature && (await findSignatureProblem(release, rules))
   if (problem !== undefined) {
     const text = `has an invalid signature: ${problem}`
     const remedy = 'Sign SHA256SUMS with gpg --detach-sign, without --armor, and add the public key to the "keys" file.'
@@ -36,7 +39,7 @@ export async function checkProviderRelease(release: ProviderRelease, rules: Rele
       const remedy = 'Write each line as "DIGEST  NAME", without "./", "*" or a byte order mark, and sign it again.'
       problems.push({ path, level: 'unusable', text, remedy })
     }
-    if ((await digestOf(read())) === (await digest())) continue
+    if ((await computeStreamSha256(read())) === (await digest())) continue
     const remedy = 'Copy the original file again, or release a new version.'
     problems.push({ path, level: 'rejected', text: 'does not have the digest that SHA256SUMS lists', remedy })
   }
@@ -44,9 +47,9 @@ export async function checkProviderRelease(release: ProviderRelease, rules: Rele
 }
 
 /** Why the publishers' keys do not verify a release. Undefined if they do, or if the mirror signs. */
-export async function findSignatureFault(
-  { sums, signature }: ProviderRelease,
-  { keys, expiredKeys }: ReleaseRules,
+export async function findSignatureProblem(
+  { sums, signature }: InHouseProviderRelease,
+  { keys, expiredKeys }: PublisherSignatureRules,
 ): Promise<string | undefined> {
   if (keys === undefined) return undefined
   if (sums === undefined || signature === undefined) return 'it is not signed'
@@ -60,7 +63,7 @@ export async function findSignatureFault(
 }
 
 /** Finds the symbolic links that dangle or point outside the module. */
-export function checkModuleTree(path: string, { notes }: ModuleTree): FileProblem[] {
+export function findBrokenModuleLinks(path: string, { notes }: ModuleFileTree): OriginFileProblem[] {
   const remedy = 'Replace the link with a copy.'
   return notes.map((note) => ({ path, level: 'partial', text: `is incomplete: ${note}`, remedy }))
 }

@@ -1,14 +1,14 @@
-import type { Removal } from '../../admin-api/publish.ts'
+import type { UnpublishRemoval } from '../../admin-api/publish.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { ModuleTree } from '../upstream/module-upstream.ts'
+import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 
 /** The zip of one platform. */
-export interface ProviderPackage {
+export interface InHouseProviderPackage {
   readonly platform: Platform
   readonly filename: string
   readonly size: number
@@ -20,7 +20,7 @@ export interface ProviderPackage {
 }
 
 /** One version of an in-house provider. Its signature and digests are not verified. */
-export interface ProviderRelease {
+export interface InHouseProviderRelease {
   readonly version: Version
   /** Milliseconds since 1970. */
   readonly publishedAt: number
@@ -28,7 +28,7 @@ export interface ProviderRelease {
   readonly signedAt?: number
   readonly protocols: readonly string[]
   /** Empty if the version has files, but none that can be served. */
-  readonly packages: readonly ProviderPackage[]
+  readonly packages: readonly InHouseProviderPackage[]
   readonly sums: Buffer | undefined
   readonly signature: Buffer | undefined
   /**
@@ -39,7 +39,7 @@ export interface ProviderRelease {
 }
 
 /** One version of an in-house module. */
-export interface ModuleRelease {
+export interface InHouseModuleRelease {
   readonly version: Version
   /** Milliseconds since 1970. */
   readonly publishedAt: number
@@ -50,25 +50,25 @@ export interface ModuleRelease {
   /** The error if the mirror is denied access. `isComplete` is then false, but the version stays listed. */
   readonly denied?: Error | undefined
   /** The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
-  open(signal: AbortSignal): Promise<ModuleTree>
+  open(signal: AbortSignal): Promise<ModuleFileTree>
 }
 
 /** The releases of one origin, each version once. Methods throw `MirrorError` or system errors. */
-export interface ReleaseSource {
-  providers(address: ProviderAddress): Promise<ProviderRelease[]>
-  modules(address: ModuleAddress): Promise<ModuleRelease[]>
+export interface InHouseReleaseSource {
+  providers(address: ProviderAddress): Promise<InHouseProviderRelease[]>
+  modules(address: ModuleAddress): Promise<InHouseModuleRelease[]>
 }
 
 /** A source that can be published to. Adding is atomic and durable, and returns false if someone else was first. */
-export interface ReleaseStore extends ReleaseSource {
+export interface InHouseReleaseStore extends InHouseReleaseSource {
   /** `files` are the paths of all files of the release. */
-  addProvider(address: ProviderAddress, release: ProviderRelease, files: readonly string[]): Promise<boolean>
+  addProvider(address: ProviderAddress, release: InHouseProviderRelease, files: readonly string[]): Promise<boolean>
   /** `archive` is the path of a `.tar.gz`. */
   addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean>
 }
 
 /** Which files of a version to delete. */
-export interface RemovalScope {
+export interface ReleaseRemovalScope {
   /** Files that were added later stay. Milliseconds since 1970; infinite for an operator's command. */
   readonly before: number
   /** The digests of its archives, including those that `find` returned before an interrupted removal. */
@@ -76,14 +76,14 @@ export interface RemovalScope {
 }
 
 /** Deletes the files of versions from a store. Removal is idempotent. Methods throw `MirrorError` or system errors. */
-export interface ReleaseRemover {
+export interface InHouseReleaseRemover {
   /** `places` are human-readable locations. */
   find(item: ItemVersion): Promise<{ places: string[]; digests: Sha256[] }>
-  remove(item: ItemVersion, scope: RemovalScope): Promise<Removal>
+  remove(item: ItemVersion, scope: ReleaseRemovalScope): Promise<UnpublishRemoval>
 }
 
 /** Something wrong with a file of an origin. */
-export interface FileProblem {
+export interface OriginFileProblem {
   /** Relative to the origin's directory. */
   readonly path: string
   /**
@@ -102,9 +102,9 @@ export interface FileProblem {
 }
 
 /** Receives a problem each time it is found. */
-export type ReportProblem = (problem: FileProblem) => void
+export type FileProblemReporter = (problem: OriginFileProblem) => void
 
 /** The problem with its remedy, as one line. */
-export function formatProblem({ path, text, remedy }: FileProblem): string {
+export function formatFileProblem({ path, text, remedy }: OriginFileProblem): string {
   return `${path} ${text}. ${remedy}`
 }

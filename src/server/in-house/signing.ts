@@ -1,16 +1,16 @@
 import type { PrivateKey } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
-import { AtomicFolder } from '../../base/files/atomic-folder.ts'
+import { AtomicWriteDirectory } from '../../base/files/atomic-folder.ts'
 import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
-import { listKey, readKeyFile } from '../../terraform/verify/key-files.ts'
+import { readKeyFile, toRegistrySigningKey } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
-import { expiryOf } from '../../terraform/verify/signature.ts'
+import { getKeyExpirationTime } from '../../terraform/verify/signature.ts'
 
 const KEY_FILE = 'signing-key.asc'
 /** A new key is backdated, because clients whose clock is behind would reject it. */
 const KEY_BACKDATE_MS = 86_400_000
 /** How far the signature of a release is backdated, for the same reason. */
-export const CLOCK_SKEW_MS = 3_600_000
+export const SIGNATURE_BACKDATE_MS = 3_600_000
 
 /**
  * Reads the first private key that can sign, or else a key that has expired or was revoked. `key` names the setting.
@@ -24,9 +24,9 @@ export async function readSigningKeyFile(file: string, key: string): Promise<Pri
     // After a rotation, gpg exports the old key before the new one.
     const reading = await Promise.allSettled(blocks.map((armoredKeys) => openpgp.readPrivateKeys({ armoredKeys })))
     const keys = reading.flatMap((each) => (each.status === 'fulfilled' ? each.value : []))
-    const ends = await Promise.all(keys.map((each) => signsUntil(each).catch(() => 0)))
+    const ends = await Promise.all(keys.map((each) => getSigningKeyExpiry(each).catch(() => 0)))
     const privateKey = keys[ends.findIndex((end) => end > Date.now())] ?? (await openpgp.readPrivateKey({ armoredKey }))
-    if ((await signsUntil(privateKey)) > 0) await sign(Buffer.from('test'), privateKey, Date.now())
+    if ((await getSigningKeyExpiry(privateKey)) > 0) await sign(Buffer.from('test'), privateKey, Date.now())
     return privateKey
   } catch (error) {
     const advice = 'export a key without a passphrase with gpg --armor --export-secret-keys'
@@ -39,7 +39,7 @@ export async function readSigningKeyFile(file: string, key: string): Promise<Pri
  * When the last signing key or subkey expires, in milliseconds since 1970. Infinity for never, and 0 if it is revoked.
  * @throws Error if the key was never able to sign
  */
-export async function signsUntil(key: PrivateKey): Promise<number> {
+export async function getSigningKeyExpiry(key: PrivateKey): Promise<number> {
   const ends: number[] = []
   let failure: unknown
   for (const part of key.getKeys()) {
@@ -47,7 +47,7 @@ export async function signsUntil(key: PrivateKey): Promise<number> {
       // Without a date, expiry is not checked, and every revocation counts.
       const { keyPacket } = await key.getSigningKey(part.getKeyID(), null)
       // An offline primary key is exported without its secret.
-      if (!('isDummy' in keyPacket && keyPacket.isDummy())) ends.push(await expiryOf(key, part))
+      if (!('isDummy' in keyPacket && keyPacket.isDummy())) ends.push(await getKeyExpirationTime(key, part))
     } catch (error) {
       if (part.revocationSignatures.length > 0) ends.push(0)
       failure = error
@@ -61,15 +61,18 @@ export async function signsUntil(key: PrivateKey): Promise<number> {
  * The mirror's own key, in `stateDir`.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_*`
  */
-export async function openOwnKey(stateDir: string): Promise<PrivateKey> {
-  const directory = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key that signs in-house providers is' })
-  const armored = (await directory.read(KEY_FILE)) ?? (await createKey()).armor()
+export async function loadOrCreateSigningKey(stateDir: string): Promise<PrivateKey> {
+  const directory = new AtomicWriteDirectory(stateDir, {
+    mode: 0o700,
+    content: 'the key that signs in-house providers is',
+  })
+  const armored = (await directory.read(KEY_FILE)) ?? (await generateSigningKey()).armor()
   await directory.write(KEY_FILE, armored, 0o600)
   return await readSigningKeyFile(directory.file(KEY_FILE), 'stateDir')
 }
 
 /** Creates an RSA key that never expires. Older versions of Terraform read no other type. */
-export async function createKey(): Promise<PrivateKey> {
+export async function generateSigningKey(): Promise<PrivateKey> {
   const { openpgp } = await loadOpenPgp()
   const { privateKey } = await openpgp.generateKey({
     type: 'rsa',
@@ -93,7 +96,7 @@ export async function signChecksums(
 ): Promise<SignedChecksums> {
   const lines = [...digests.keys()].sort().map((name) => `${digests.get(name)}  ${name}\n`)
   const sums = Buffer.from(lines.join(''))
-  return { keys: [listKey(key)], sums, signature: await sign(sums, key, atMs) }
+  return { keys: [toRegistrySigningKey(key)], sums, signature: await sign(sums, key, atMs) }
 }
 
 async function sign(data: Uint8Array, key: PrivateKey, atMs: number): Promise<Uint8Array> {
@@ -107,7 +110,7 @@ async function sign(data: Uint8Array, key: PrivateKey, atMs: number): Promise<Ui
       date: new Date(ms),
       config: { nonDeterministicSignaturesViaNotation: false },
     })
-  const latest = Math.min(Date.now(), (await signsUntil(key)) - 1_000)
+  const latest = Math.min(Date.now(), (await getSigningKeyExpiry(key)) - 1_000)
   const part = await key.getSigningKey(undefined, new Date(latest))
   const from = (ms: number): number => Math.min(latest, Math.max(atMs, ms))
   // A renewed key is valid only from its renewal on.

@@ -4,12 +4,12 @@ import { displayHostname, type Hostname } from '../../terraform/protocol/hostnam
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
 import { parseModuleAddressText } from '../../terraform/protocol/module-address.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { type Directory, foldCase } from './directory.ts'
+import { normalizeFileName, type OriginDirectory } from './directory.ts'
 
 const MAX_DEPTH = 6
 const SERVABLE = /\.(?:zip|tar\.gz|tgz|tf|tofu)$/i
 
-export interface Survey {
+export interface OriginScanOptions {
   readonly hostname: Hostname
   /** All origins with this directory. Their providers are not misplaced. */
   readonly hosts: readonly string[]
@@ -17,15 +17,15 @@ export interface Survey {
 }
 
 /** Finds all providers and modules with a readable directory. Reports misplaced archives and configuration files. */
-export async function surveyDirectory(
-  directory: Directory,
-  { hostname, hosts, signal }: Survey,
+export async function scanOriginDirectory(
+  directory: OriginDirectory,
+  { hostname, hosts, signal }: OriginScanOptions,
 ): Promise<ItemAddress[]> {
   const found = new Map<string, ItemAddress>()
   const remedy = `Providers belong in ${hostname}/NAMESPACE/TYPE/, and modules in modules/NAMESPACE/NAME/SYSTEM/VERSION.`
   const visit = async (path: string): Promise<void> => {
     signal.throwIfAborted()
-    const names = foldCase(path).split('/')
+    const names = normalizeFileName(path).split('/')
     const item = findAddress(names, hostname)
     if (item !== undefined) {
       // The dot also needs the permission to enter the directory.

@@ -1,65 +1,65 @@
 import { z } from 'zod'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import { MirrorError } from '../../base/errors.ts'
 import {
   assertItemVersion,
   formatItemAddress,
   type ItemAddress,
   type ItemVersion,
-  parseFullAddress,
+  parseFullItemAddress,
 } from '../../terraform/protocol/item-address.ts'
-import { comparePrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
-import { sha256 } from '../cache/stored-record.ts'
-import type { ReleaseStore, ReportProblem } from './releases.ts'
+import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
+import { storedSha256Schema } from '../cache/stored-record.ts'
+import type { FileProblemReporter, InHouseReleaseStore } from './releases.ts'
 
 /** The record of an unpublished version. It is written before any deletion, so a crash cannot restore the version. */
-export const Tombstone = z.object({
+export const VersionTombstone = z.object({
   /** The result of `formatTombstoneName`. */
   item: z.string().refine((name) => findItem(name) !== undefined),
   /** Milliseconds since 1970. */
   unpublishedAt: z.number(),
   /** The digests of the version's archives, which must still be found after their records are gone. */
-  digests: z.array(sha256),
+  digests: z.array(storedSha256Schema),
 })
-export type Tombstone = z.infer<typeof Tombstone>
+export type VersionTombstone = z.infer<typeof VersionTombstone>
 
 /** Stores one origin's tombstones, atomically and durably. Methods throw `MirrorError` or system errors. */
 export interface TombstoneStore {
-  list(): Promise<Tombstone[]>
-  put(tombstone: Tombstone): Promise<void>
-  delete(tombstone: Tombstone): Promise<void>
+  list(): Promise<VersionTombstone[]>
+  put(tombstone: VersionTombstone): Promise<void>
+  delete(tombstone: VersionTombstone): Promise<void>
 }
 
 /** The unpublished versions of one origin, in memory. Methods throw the same errors as the store. */
-export class Tombstones {
+export class TombstoneCache {
   readonly #store: TombstoneStore
   /** So that an older list never replaces a newer one. */
-  readonly #serial = new SerialByKey()
-  #known: ReadonlyMap<string, Tombstone> | undefined
+  readonly #serial = new KeyedMutex()
+  #known: ReadonlyMap<string, VersionTombstone> | undefined
 
   constructor(store: TombstoneStore) {
     this.#store = store
   }
 
   /** Keyed by `item`, as of the last `load`. */
-  async recent(): Promise<ReadonlyMap<string, Tombstone>> {
+  async recent(): Promise<ReadonlyMap<string, VersionTombstone>> {
     return this.#known ?? (await this.load())
   }
 
   /** Also finds what other mirrors have written. */
-  load(): Promise<ReadonlyMap<string, Tombstone>> {
+  load(): Promise<ReadonlyMap<string, VersionTombstone>> {
     return this.#serial.run('', async () => {
       this.#known = new Map((await this.#store.list()).map((each) => [each.item, each]))
       return this.#known
     })
   }
 
-  async put(tombstone: Tombstone): Promise<void> {
+  async put(tombstone: VersionTombstone): Promise<void> {
     await this.#store.put(tombstone)
     await this.load()
   }
 
-  async delete(tombstone: Tombstone): Promise<void> {
+  async delete(tombstone: VersionTombstone): Promise<void> {
     await this.#store.delete(tombstone)
     await this.load()
   }
@@ -72,7 +72,7 @@ export class Tombstones {
     const address = formatItemAddress(item)
     for (const { item: name, unpublishedAt } of (await this.load()).values()) {
       const [other, version] = name.split(' ') as [string, Version]
-      if (other !== address.toLowerCase() || comparePrecedence(version, item.version) !== 0) continue
+      if (other !== address.toLowerCase() || compareVersionPrecedence(version, item.version) !== 0) continue
       const day = new Date(unpublishedAt).toISOString().slice(0, 10)
       const message = `${address} ${version} was unpublished on ${day}, and its number cannot be used again; publish a new version instead`
       throw new MirrorError('VERSION_EXISTS', message, { address, version })
@@ -81,7 +81,7 @@ export class Tombstones {
 }
 
 /** Lists and deletes in both stores, but adds tombstones only to `store`. */
-export function withEarlier(store: TombstoneStore, earlier: TombstoneStore): TombstoneStore {
+export function mergeTombstoneStores(store: TombstoneStore, earlier: TombstoneStore): TombstoneStore {
   return {
     list: async () => (await Promise.all([earlier.list(), store.list()])).flat(),
     put: (tombstone) => store.put(tombstone),
@@ -90,11 +90,15 @@ export function withEarlier(store: TombstoneStore, earlier: TombstoneStore): Tom
 }
 
 /** A store without its unpublished versions, whose files may be read-only, or may have been copied in again. */
-export function hideUnpublished(store: ReleaseStore, tombstones: Tombstones, report?: ReportProblem): ReleaseStore {
+export function hideUnpublishedVersions(
+  store: InHouseReleaseStore,
+  tombstones: TombstoneCache,
+  report?: FileProblemReporter,
+): InHouseReleaseStore {
   const hide = async <T extends { version: Version }>(item: ItemAddress, releases: readonly T[]): Promise<T[]> => {
     const known = await tombstones.recent()
     return releases.filter(({ version }) => {
-      const path = tombstoneName({ ...item, version })
+      const path = formatTombstoneName({ ...item, version })
       if (!known.has(path)) return true
       const remedy = 'Delete its files, or give them a new version number.'
       report?.({ path, level: 'rejected', text: 'was unpublished', remedy })
@@ -110,7 +114,7 @@ export function hideUnpublished(store: ReleaseStore, tombstones: Tombstones, rep
 }
 
 /** `ADDRESS VERSION`. The address is in lowercase, because an in-house origin serves a module in every spelling. */
-export function tombstoneName(item: ItemVersion): string {
+export function formatTombstoneName(item: ItemVersion): string {
   return `${formatItemAddress(item).toLowerCase()} ${item.version}`
 }
 
@@ -120,7 +124,7 @@ export function tombstoneName(item: ItemVersion): string {
  */
 export function parseTombstoneName(name: string): ItemVersion {
   const [address = '', version = ''] = name.split(' ')
-  const item = parseFullAddress(address)
+  const item = parseFullItemAddress(address)
   return { ...item, version: assertItemVersion(item.kind, version) }
 }
 

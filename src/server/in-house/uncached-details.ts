@@ -1,22 +1,22 @@
 import { createHash } from 'node:crypto'
-import { ModuleCalls, type UncachedItem } from '../../admin-api/stock.ts'
-import { zipHash } from '../../terraform/protocol/package-hash.ts'
-import { asPackage, type ModuleId, type PackageId, parseItemName } from '../cache/item-name.ts'
-import { originCall } from '../mirror/call.ts'
+import { CachedModuleDependencies, type UncachedItem } from '../../admin-api/stock.ts'
+import { toZhHash } from '../../terraform/protocol/package-hash.ts'
+import { type ModuleId, type PackageId, parseItemName, toPackageId } from '../cache/item-name.ts'
+import { createCancelableContext } from '../mirror/call.ts'
 import type { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import type { Releases } from '../mirror/providers/releases.ts'
-import { showAuthentication } from '../mirror/providers/shown-authentication.ts'
-import { readTexts } from '../operations/catalog/module-docs.ts'
-import type { PublishedPage } from '../operations/published.ts'
-import type { InHouseOrigins } from './origins.ts'
+import type { ReleaseCache } from '../mirror/providers/releases.ts'
+import { summarizeAuthentication } from '../mirror/providers/shown-authentication.ts'
+import { readModuleDocFiles } from '../operations/catalog/module-docs.ts'
+import type { PageWithInHouseItems } from '../operations/published.ts'
+import type { InHouseOriginSet } from './origins.ts'
 
 /** A page ends early after `PAGE_MS`, and its last row may take another `ROW_MS`. Commands wait a minute. */
 const PAGE_MS = 20_000
 const ROW_MS = 25_000
 
 interface Parts {
-  readonly inHouse: InHouseOrigins
-  readonly releases: Pick<Releases, 'getPackage'>
+  readonly inHouse: InHouseOriginSet
+  readonly releases: Pick<ReleaseCache, 'getPackage'>
   readonly calls: Pick<ModuleCallsReader, 'summarize'>
   readonly now: () => number
 }
@@ -25,15 +25,15 @@ interface Parts {
  * Gives uncached rows the digests and other details that they will have once they are cached. It caches no archive,
  * because a listing must not evict other items, or freeze files that someone may still correct.
  */
-export async function addDetails<Row extends { readonly item: string }>(
-  page: PublishedPage<Row>,
+export async function addUncachedItemDetails<Row extends { readonly item: string }>(
+  page: PageWithInHouseItems<Row>,
   parts: Parts,
-): Promise<PublishedPage<Row>> {
+): Promise<PageWithInHouseItems<Row>> {
   const [uncached, warnings] = [[] as UncachedItem[], [...page.warnings]]
   const endsAt = parts.now() + PAGE_MS
   for (const row of page.uncached) {
     const [id, signal] = [parseItemName(row.item), AbortSignal.timeout(ROW_MS)]
-    const archive = asPackage(id)
+    const archive = toPackageId(id)
     try {
       if (archive !== undefined) uncached.push({ ...row, ...(await readPackage(archive, parts, signal)) })
       if (id?.kind === 'module') uncached.push({ ...row, ...(await readModule(id, parts, signal)) })
@@ -47,9 +47,15 @@ export async function addDetails<Row extends { readonly item: string }>(
 }
 
 async function readPackage(id: PackageId, { releases }: Parts, signal: AbortSignal) {
-  const { value } = await releases.getPackage(id, originCall(signal, ROW_MS))
+  const { value } = await releases.getPackage(id, createCancelableContext(signal, ROW_MS))
   const { filename, digest, archiveUrl, authentication } = value.published
-  return { filename, digest, hashes: [zipHash(digest)], authentication: showAuthentication(authentication), archiveUrl }
+  return {
+    filename,
+    digest,
+    hashes: [toZhHash(digest)],
+    authentication: summarizeAuthentication(authentication),
+    archiveUrl,
+  }
 }
 
 async function readModule(id: ModuleId, { inHouse, calls }: Parts, signal: AbortSignal) {
@@ -61,11 +67,11 @@ async function readModule(id: ModuleId, { inHouse, calls }: Parts, signal: Abort
   const { packModule } = await import('../mirror/modules/module-archive.ts')
   const hash = createHash('sha256')
   await packModule(tree, { append: async (bytes) => void hash.update(bytes) }, signal)
-  const texts = await readTexts(tree, signal).catch(() => null)
+  const texts = await readModuleDocFiles(tree, signal).catch(() => null)
   return {
     digest: hash.digest('hex'),
     source: location.source.url.href,
     revision: tree.revision.kind === 'commit' ? tree.revision.commit : tree.revision.digest,
-    calls: texts && ModuleCalls.parse(await calls.summarize(texts, id)),
+    calls: texts && CachedModuleDependencies.parse(await calls.summarize(texts, id)),
   }
 }

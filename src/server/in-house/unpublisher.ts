@@ -1,26 +1,26 @@
-import type { Removal, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import type { UnpublishPreview, UnpublishRemoval, UnpublishResult } from '../../admin-api/publish.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
-import type { CachedCopies } from '../operations/maintenance/cached-copies.ts'
+import type { CachedVersionRemover } from '../operations/maintenance/cached-copies.ts'
 import type { InHouseOrigin } from './origin.ts'
-import { parseTombstoneName, type Tombstone, tombstoneName } from './tombstones.ts'
+import { formatTombstoneName, parseTombstoneName, type VersionTombstone } from './tombstones.ts'
 
 /** Removes a version from the other replicas, and from their cache in the bucket. */
-export interface FleetCopies {
+export interface FleetCacheRemover {
   findDigests(item: ItemVersion): Promise<Sha256[]>
-  remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal>
+  remove(item: ItemVersion, digests: readonly Sha256[]): Promise<UnpublishRemoval>
   forget(item: ItemVersion): Promise<void>
 }
 
 export interface UnpublisherParts {
   /** A reload replaces them. */
   readonly origins: () => ReadonlyMap<Hostname, InHouseOrigin>
-  readonly cache: CachedCopies
-  readonly fleet: FleetCopies | undefined
+  readonly cache: CachedVersionRemover
+  readonly fleet: FleetCacheRemover | undefined
   /** Runs a change of a tombstone, and makes all replicas read the tombstones again. */
   readonly withAnnouncement: (name: string, write: () => Promise<void>) => Promise<void>
   readonly pinsOf: (name: string) => readonly string[]
@@ -41,7 +41,7 @@ interface Target {
  */
 export class Unpublisher {
   readonly #parts: UnpublisherParts
-  readonly #serial = new SerialByKey()
+  readonly #serial = new KeyedMutex()
   /** The time of each tombstone that this process has applied, by name. */
   readonly #done = new Map<string, number>()
   /** The archives whose records `#stopServing` has deleted. A tombstone lists only the archives its writer knew. */
@@ -61,7 +61,9 @@ export class Unpublisher {
       version: item.version,
       unpublishedAt: unpublishedAt === undefined ? null : new Date(unpublishedAt).toISOString(),
       copies: [...new Set(found.flatMap(({ places }) => places)), ...cached.map((name) => `${name} in the cache`)],
-      pins: [...new Set([...found.map(({ item }) => tombstoneName(item)), ...cached].flatMap(this.#parts.pinsOf))],
+      pins: [
+        ...new Set([...found.map(({ item }) => formatTombstoneName(item)), ...cached].flatMap(this.#parts.pinsOf)),
+      ],
     }
   }
 
@@ -72,15 +74,15 @@ export class Unpublisher {
   unpublish(item: ItemVersion, { forget }: { forget: boolean }): Promise<UnpublishResult> {
     const { fleet, withAnnouncement, now } = this.#parts
     return this.#serial.run('', async () => {
-      const marked: [Target, Tombstone][] = []
+      const marked: [Target, VersionTombstone][] = []
       for (const { tombstone: earlier, digests, ...target } of await this.#findAll(item)) {
         const unpublishedAt = earlier?.unpublishedAt ?? now()
-        const tombstone = { item: tombstoneName(target.item), unpublishedAt, digests }
+        const tombstone = { item: formatTombstoneName(target.item), unpublishedAt, digests }
         await withAnnouncement(tombstone.item, () => target.origin.tombstones.put(tombstone))
         marked.push([target, tombstone])
       }
       // Origins with the same directory share archives, so all records must be deleted before any archive.
-      const steps: Removal[] = []
+      const steps: UnpublishRemoval[] = []
       for (const [target] of marked) steps.push(await this.#stopServing(target))
       for (const [target, tombstone] of marked) steps.push(await this.#applyTombstone(target, tombstone, Infinity))
       const { removed, remaining } = combine(steps)
@@ -110,7 +112,7 @@ export class Unpublisher {
     const known = await origin?.tombstones.recent()
     if (origin === undefined || !known?.size) return
     const cached = new Set(cache.listItemNames(hostname).map(toTombstoneName))
-    const isDue = (tombstone: Tombstone): boolean => !this.#isDone(tombstone) || cached.has(tombstone.item)
+    const isDue = (tombstone: VersionTombstone): boolean => !this.#isDone(tombstone) || cached.has(tombstone.item)
     if (![...known.values()].some(isDue)) return
     // An operator may have freed a number meanwhile.
     for (const name of (await origin.tombstones.load()).keys()) {
@@ -126,20 +128,20 @@ export class Unpublisher {
     }
   }
 
-  #isDone({ item, unpublishedAt }: Tombstone): boolean {
+  #isDone({ item, unpublishedAt }: VersionTombstone): boolean {
     return this.#done.get(item) === unpublishedAt
   }
 
-  async #stopServing({ item, origin }: Target): Promise<Removal> {
+  async #stopServing({ item, origin }: Target): Promise<UnpublishRemoval> {
     const { cache } = this.#parts
-    const [name, digests] = [tombstoneName(item), await cache.findDigests(item)]
+    const [name, digests] = [formatTombstoneName(item), await cache.findDigests(item)]
     this.#released.set(name, [...new Set([...(this.#released.get(name) ?? []), ...digests])])
     const names = await cache.forget(item)
     origin.index.invalidate()
     return { removed: names.map((each) => `${each} in the cache`), remaining: [] }
   }
 
-  async #applyTombstone(target: Target, tombstone: Tombstone, before: number): Promise<Removal> {
+  async #applyTombstone(target: Target, tombstone: VersionTombstone, before: number): Promise<UnpublishRemoval> {
     const { cache, fleet } = this.#parts
     const { item, origin } = target
     const steps = [await this.#stopServing(target)]
@@ -163,7 +165,7 @@ export class Unpublisher {
     }
     const found = []
     for (const host of item.kind === 'module' ? origin.directoryHosts : [hostname]) {
-      const alias = parseTombstoneName(tombstoneName(item).replace(hostname, host))
+      const alias = parseTombstoneName(formatTombstoneName(item).replace(hostname, host))
       const each = await this.#find({ item: alias, origin: origins().get(host) ?? origin })
       // In a fleet, other origins share the modules in the directory, but not those in the bucket.
       if (origin.moduleHosts.includes(host) || each.isInDirectory) found.push(each)
@@ -177,7 +179,7 @@ export class Unpublisher {
 
   async #find({ item, origin }: Target) {
     const { cache, fleet } = this.#parts
-    const name = tombstoneName(item)
+    const name = formatTombstoneName(item)
     const tombstone = (await origin.tombstones.load()).get(name)
     const files = await Promise.all(origin.removers.map((remover) => remover.find(item)))
     const digests = [
@@ -204,7 +206,7 @@ function toTombstoneName(name: string): string {
   return `${address.toLowerCase()} ${version}`
 }
 
-function combine(steps: readonly Removal[]): Removal {
+function combine(steps: readonly UnpublishRemoval[]): UnpublishRemoval {
   const removed = new Set(steps.flatMap((step) => step.removed))
   const remaining = steps.flatMap((step) => step.remaining).filter(({ place }) => !removed.has(place))
   return { removed: [...removed], remaining: [...new Map(remaining.map((each) => [each.place, each])).values()] }

@@ -4,26 +4,28 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
-import type { Activity } from '../operations/activity/activity.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import type { InHouseOrigins } from './origins.ts'
-import { type FleetCopies, Unpublisher, type UnpublisherParts } from './unpublisher.ts'
+import type { ActivityRecorder } from '../operations/activity/activity.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { InHouseOriginSet } from './origins.ts'
+import { type FleetCacheRemover, Unpublisher, type UnpublisherParts } from './unpublisher.ts'
 
 const TOPIC = 'unpublished'
 const PAUSE_MS = 5_000
 /** How long a starting mirror waits for the tombstones, before it serves its cache. */
 const START_WAIT_MS = 3_000
 
-export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet' | 'withAnnouncement'> {
-  readonly inHouse: InHouseOrigins
-  readonly activity: Activity
+export interface UnpublishOperationParts extends Omit<UnpublisherParts, 'origins' | 'fleet' | 'withAnnouncement'> {
+  readonly inHouse: InHouseOriginSet
+  readonly activity: ActivityRecorder
   /** Undefined without other replicas. */
-  readonly fleet: { readonly replica: string; readonly store: SharedStore; readonly copies: FleetCopies } | undefined
+  readonly fleet:
+    | { readonly replica: string; readonly store: FleetStore; readonly copies: FleetCacheRemover }
+    | undefined
   readonly shutdown: AbortSignal
 }
 
 /** `unpublish`, and the work that finishes it after a crash and on other mirrors. */
-export function createUnpublishing(parts: UnpublishingParts) {
+export function createUnpublishOperation(parts: UnpublishOperationParts) {
   const { inHouse, activity, fleet, shutdown, log } = parts
   const unpublisher = new Unpublisher({
     ...parts,

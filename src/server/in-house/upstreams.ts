@@ -1,23 +1,23 @@
 import type { PrivateKey } from 'openpgp'
-import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import {
   formatModuleAddress,
   type ModuleAddress,
   parseModuleAddressText,
 } from '../../terraform/protocol/module-address.ts'
-import type { ModuleLocation } from '../../terraform/protocol/module-location.ts'
+import type { ModuleDownloadLocation } from '../../terraform/protocol/module-location.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { PlatformClaim, ReleaseClaim, SigningKey } from '../../terraform/protocol/release-claim.ts'
+import type { PlatformFetchResult, SigningKey, UnverifiedRelease } from '../../terraform/protocol/release-claim.ts'
 import { sortByVersion } from '../../terraform/protocol/versions/version.ts'
-import { tooLarge } from '../upstream/failure.ts'
+import { responseTooLargeError } from '../upstream/failure.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
-import type { ArchivePiece, ProviderUpstream, ReleaseQuery } from '../upstream/provider-upstream.ts'
-import { digestsOfVersion } from './provider-files.ts'
-import type { ProviderPackage, ProviderRelease, ReleaseSource } from './releases.ts'
+import type { ArchiveChunk, ProviderReleaseQuery, ProviderUpstream } from '../upstream/provider-upstream.ts'
+import { parseChecksumsForVersion } from './provider-files.ts'
+import type { InHouseProviderPackage, InHouseProviderRelease, InHouseReleaseSource } from './releases.ts'
 import { signChecksums } from './signing.ts'
 
 /**
@@ -25,9 +25,9 @@ import { signChecksums } from './signing.ts'
  * `https://HOST/ADDRESS/FILE`. These URLs are never requested.
  */
 
-export interface UpstreamParts {
+export interface InHouseUpstreamParts {
   readonly hostname: Hostname
-  readonly source: ReleaseSource
+  readonly source: InHouseReleaseSource
   /** The publishers' keys; undefined if the mirror signs. */
   readonly keys: readonly SigningKey[] | undefined
   readonly signingKey: () => Promise<PrivateKey>
@@ -40,14 +40,18 @@ export interface UpstreamParts {
   readonly onNotFound: () => void
 }
 
-export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
+export function createInHouseProviderUpstream(parts: InHouseUpstreamParts): ProviderUpstream {
   const { hostname, source, keys, maxArchiveBytes } = parts
-  const list = async (address: ProviderAddress, signal: AbortSignal): Promise<ProviderRelease[]> =>
+  const list = async (address: ProviderAddress, signal: AbortSignal): Promise<InHouseProviderRelease[]> =>
     (await withUpstreamErrors(hostname, source.providers(address), signal)).filter(
       ({ packages, sums, signature, denied }) =>
         denied || (packages.length > 0 && (keys === undefined || (sums && signature))),
     )
-  const find = async (address: ProviderAddress, version: string, signal: AbortSignal): Promise<ProviderRelease> =>
+  const find = async (
+    address: ProviderAddress,
+    version: string,
+    signal: AbortSignal,
+  ): Promise<InHouseProviderRelease> =>
     (await list(address, signal)).find((each) => each.version === version) ??
     noVersion(formatProviderAddress(address), version)
   return {
@@ -74,7 +78,7 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
         const fields = { host: hostname, upstreamUrl: archiveUrl, upstreamStatus: 404 }
         throw new MirrorError('UPSTREAM_STATUS', `${filename} is no longer among the files of ${hostname}`, fields)
       }
-      if (found.size > maxArchiveBytes) throw tooLarge(url, maxArchiveBytes)
+      if (found.size > maxArchiveBytes) throw responseTooLargeError(url, maxArchiveBytes)
       const reason = await withUpstreamErrors(hostname, Promise.resolve(found.findDamage?.()), signal)
       if (reason !== undefined) {
         const message = `${filename} of ${hostname} is damaged: ${reason}; wait until the copy has finished, or copy it again`
@@ -85,7 +89,7 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
   }
 }
 
-export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
+export function createInHouseModuleUpstream(parts: InHouseUpstreamParts): ModuleUpstream {
   const { hostname, source } = parts
   const list = async (address: ModuleAddress, signal: AbortSignal) =>
     (await withUpstreamErrors(hostname, source.modules(address), signal)).filter(
@@ -102,7 +106,7 @@ export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
       return { versions: sortByVersion(versions, ({ version }) => version), problems: [] }
     },
     details: async (address, version, { signal }) => describe(await find(address, version, signal)),
-    async locate(address, version): Promise<ModuleLocation> {
+    async locate(address, version): Promise<ModuleDownloadLocation> {
       const url = new URL(`https://${formatModuleAddress(address)}/${version}`)
       const archive = { url, format: undefined, checksum: undefined, subfolder: '', login: undefined }
       return { source: { kind: 'http-archive', ...archive }, withOriginToken: false, isArchive: true }
@@ -118,10 +122,10 @@ export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
 }
 
 async function buildReleaseMetadata(
-  release: ProviderRelease,
-  query: ReleaseQuery,
-  parts: UpstreamParts,
-): Promise<ReleaseClaim> {
+  release: InHouseProviderRelease,
+  query: ProviderReleaseQuery,
+  parts: InHouseUpstreamParts,
+): Promise<UnverifiedRelease> {
   const { address, platforms, includeUnlistedPlatforms } = query
   const urlOf = (name: string): string => new URL(`https://${formatProviderAddress(address)}/${name}`).href
   const { keys, sums, signature } = await signedChecksums(release, parts)
@@ -131,7 +135,7 @@ async function buildReleaseMetadata(
   const others =
     includeUnlistedPlatforms || platforms.length === 0 ? release.packages.map(({ platform }) => platform) : []
   const requested = new Map([...platforms, ...others].map((platform) => [formatPlatform(platform), platform]))
-  const entries = [...requested].map(async ([name, platform]): Promise<PlatformClaim> => {
+  const entries = [...requested].map(async ([name, platform]): Promise<PlatformFetchResult> => {
     const found = release.packages.find((each) => formatPlatform(each.platform) === name)
     if (found === undefined) return { kind: 'absent', platform, upstreamUrl: urlOf('') }
     const { filename } = found
@@ -150,17 +154,17 @@ async function buildReleaseMetadata(
  * Returns the publisher's signed SHA256SUMS. If the mirror signs, it regenerates the file, because clients read only
  * the plainest form.
  */
-async function signedChecksums(release: ProviderRelease, parts: UpstreamParts) {
+async function signedChecksums(release: InHouseProviderRelease, parts: InHouseUpstreamParts) {
   const { keys, signingKey, backdateMs } = parts
   const { version, publishedAt, signedAt = publishedAt - backdateMs, packages, sums: given, signature } = release
   parts.assertKeysUsable(publishedAt)
   if (keys !== undefined && given !== undefined) return { keys, sums: given, signature }
-  const digests = given === undefined ? new Map<string, string>() : digestsOfVersion(given, version)
+  const digests = given === undefined ? new Map<string, string>() : parseChecksumsForVersion(given, version)
   for (const { filename, digest } of packages) digests.set(filename, await digest())
   return await signChecksums(digests, await signingKey(), signedAt)
 }
 
-async function* readChunks({ read }: ProviderPackage, hostname: Hostname): AsyncGenerator<ArchivePiece> {
+async function* readChunks({ read }: InHouseProviderPackage, hostname: Hostname): AsyncGenerator<ArchiveChunk> {
   try {
     for await (const bytes of read()) yield { kind: 'bytes', bytes }
   } catch (error) {
@@ -175,7 +179,7 @@ function describe({ version, publishedAt }: { version: string; publishedAt: numb
 /** A network file system may hang, so the wait ends with `signal`. */
 async function withUpstreamErrors<T>(host: Hostname, work: Promise<T>, signal: AbortSignal): Promise<T> {
   try {
-    return await untilAborted(work, signal)
+    return await awaitUnlessAborted(work, signal)
   } catch (error) {
     if (!signal.aborted || isMirrorError(error)) throw toUpstreamError(host, error)
     throw new MirrorError('UPSTREAM_TIMEOUT', `the files of ${host} could not be read in time`, { host }, error)
@@ -185,11 +189,15 @@ async function withUpstreamErrors<T>(host: Hostname, work: Promise<T>, signal: A
 /** A directory that is not mounted is an outage, not an absence. */
 function toUpstreamError(host: Hostname, error: unknown): unknown {
   if (!(error instanceof Error) || !('syscall' in error)) return error
-  const message = `the directory of ${host} cannot be read (${errnoOf(error)}); run terramirror doctor`
+  const message = `the directory of ${host} cannot be read (${getErrnoCode(error)}); run terramirror doctor`
   return new MirrorError('UPSTREAM_UNREACHABLE', message, { host, upstreamUrl: `https://${host}/` }, error)
 }
 
-function notFound(code: 'PROVIDER_NOT_FOUND' | 'MODULE_NOT_FOUND', address: string, parts: UpstreamParts): MirrorError {
+function notFound(
+  code: 'PROVIDER_NOT_FOUND' | 'MODULE_NOT_FOUND',
+  address: string,
+  parts: InHouseUpstreamParts,
+): MirrorError {
   parts.onNotFound()
   const advice = 'if its files are in the directory, terramirror doctor says what is wrong with them'
   return new MirrorError(code, `no version of ${address} is published; ${advice}`, { address })

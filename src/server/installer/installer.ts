@@ -7,20 +7,24 @@ import { LRUCache } from 'lru-cache'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
 import { packTar } from '../../base/files/tar.ts'
-import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
-import { type BlobReader, type BlobStore, blobBytes } from '../store/blob-store.ts'
-import { listGlibcFiles, listNodeFiles } from './node-runtime.ts'
-import { type InstalledMirror, listMirrorFiles, listProgramFiles } from './program-package.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-folder.ts'
+import { type BlobReader, type BlobStore, readBlobChunks } from '../store/blob-store.ts'
+import { listGlibcFiles, listNodeRuntimeFiles } from './node-runtime.ts'
+import { listCliPackageFiles, listMirrorUrlAndCaFiles, type MirrorUrlAndCa } from './program-package.ts'
 
-const SCRIPT = new URL('dist/install.sh', PROJECT_FOLDER)
+const SCRIPT = new URL('dist/install.sh', PROJECT_ROOT_URL)
 const TAR_END_BYTES = 1024
 /** Without `publicUrl`, clients choose the mirror's name, and each name has its own package. */
 const MAX_DIGESTS = 64
 /** The first job waits for the compression. The default level takes twice as long, and saves only 7%. */
 const GZIP = { level: 2, chunkSize: 256 * 1024 }
 
-const CONTENTS = { 'terramirror.tgz': listProgramFiles, 'node.tgz': listNodeFiles, 'glibc.tgz': listGlibcFiles }
-export type ArchiveName = keyof typeof CONTENTS
+const CONTENTS = {
+  'terramirror.tgz': listCliPackageFiles,
+  'node.tgz': listNodeRuntimeFiles,
+  'glibc.tgz': listGlibcFiles,
+}
+export type InstallerArchiveName = keyof typeof CONTENTS
 
 /** Owned by the `CliInstallerPackager`, which disposes of it. */
 export interface InstallerArchive extends BlobReader {
@@ -31,7 +35,7 @@ interface PackedArchive extends InstallerArchive {
   readonly digest: string
 }
 
-export interface InstallerParts {
+export interface CliInstallerPackagerParts {
   readonly blobs: Pick<BlobStore, 'create'>
   readonly shutdown: AbortSignal
 }
@@ -41,17 +45,17 @@ export interface InstallerParts {
  * temporary blobs that last until it stops.
  * Methods throw MirrorError `PROGRAM_MISSING`, `STORAGE_FULL`, `STORAGE_FAILED` and `SHUTTING_DOWN`.
  */
-export class Installer implements AsyncDisposable {
-  readonly #parts: InstallerParts
-  readonly #packed = new Map<ArchiveName, Promise<PackedArchive | undefined>>()
+export class CliInstallerPackager implements AsyncDisposable {
+  readonly #parts: CliInstallerPackagerParts
+  readonly #packed = new Map<InstallerArchiveName, Promise<PackedArchive | undefined>>()
   readonly #digests = new LRUCache<string, string>({ max: MAX_DIGESTS })
 
-  constructor(parts: InstallerParts) {
+  constructor(parts: CliInstallerPackagerParts) {
     this.#parts = parts
   }
 
   /** `install.sh`, with the checksum of every archive. */
-  async renderScript(mirror: InstalledMirror): Promise<string> {
+  async renderScript(mirror: MirrorUrlAndCa): Promise<string> {
     const [template, program, node, glibc] = await Promise.all([
       readFile(SCRIPT, 'utf8').catch(throwProgramMissing),
       this.#programDigest(mirror),
@@ -71,11 +75,11 @@ export class Installer implements AsyncDisposable {
   }
 
   /** Undefined if this system has no such files. */
-  async findArchive(name: ArchiveName, mirror: InstalledMirror): Promise<InstallerArchive | undefined> {
+  async findArchive(name: InstallerArchiveName, mirror: MirrorUrlAndCa): Promise<InstallerArchive | undefined> {
     const packed = await this.#pack(name)
     if (packed === undefined || name !== 'terramirror.tgz') return packed
     // Both gzip and tar can be concatenated, so the program is compressed only once for all names of the mirror.
-    const mirrorFiles = await buffer(packTar(listMirrorFiles(mirror)))
+    const mirrorFiles = await buffer(packTar(listMirrorUrlAndCaFiles(mirror)))
     return prepend(gzipSync(mirrorFiles.subarray(0, -TAR_END_BYTES)), packed)
   }
 
@@ -83,14 +87,14 @@ export class Installer implements AsyncDisposable {
     for (const packing of this.#packed.values()) await (await packing.catch(() => undefined))?.[Symbol.asyncDispose]()
   }
 
-  async #programDigest(mirror: InstalledMirror): Promise<string> {
+  async #programDigest(mirror: MirrorUrlAndCa): Promise<string> {
     const key = `${mirror.url} ${mirror.ca}`
     const digest = this.#digests.get(key) ?? (await hashArchive(await this.findArchive('terramirror.tgz', mirror)))
     this.#digests.set(key, digest)
     return digest
   }
 
-  #pack(name: ArchiveName): Promise<PackedArchive | undefined> {
+  #pack(name: InstallerArchiveName): Promise<PackedArchive | undefined> {
     const packing =
       this.#packed.get(name) ??
       this.#write(name).catch((error: unknown) => {
@@ -102,7 +106,7 @@ export class Installer implements AsyncDisposable {
     return packing
   }
 
-  async #write(name: ArchiveName): Promise<PackedArchive | undefined> {
+  async #write(name: InstallerArchiveName): Promise<PackedArchive | undefined> {
     const files = await CONTENTS[name]()
     if (files.length === 0) return undefined
     // The blob is never committed, so it is not in the cache, and its space is freed however the process ends.
@@ -128,7 +132,7 @@ function prepend(head: Buffer, archive: InstallerArchive): InstallerArchive {
 
 async function hashArchive(archive: InstallerArchive | undefined): Promise<string> {
   const digest = createHash('sha256')
-  if (archive !== undefined) for await (const bytes of blobBytes(archive)) digest.update(bytes)
+  if (archive !== undefined) for await (const bytes of readBlobChunks(archive)) digest.update(bytes)
   return digest.digest('hex')
 }
 

@@ -2,11 +2,11 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import type { TarFile } from '../../base/files/tar.ts'
-import { findPackedNode } from '../../base/runtime/packed-node.ts'
-import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
-import { RUN_UNCHANGED } from '../../base/runtime/run-unchanged.ts'
-import { describeFile, describeText } from './tar-files.ts'
+import type { TarInputFile } from '../../base/files/tar.ts'
+import { findBundledNode } from '../../base/runtime/packed-node.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-folder.ts'
+import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/run-unchanged.ts'
+import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
 
 /**
  * The libraries that Node.js links to, and those that glibc before 2.34 loads to resolve names. Never a library that
@@ -29,7 +29,7 @@ all others                       GNU C Library: LGPL-2.1-or-later
  * `LD_LIBRARY_PATH`.
  */
 const START_SCRIPT = `#!/bin/sh
-${RUN_UNCHANGED}
+${ENV_PRESERVING_EXEC_SCRIPT}
 set -- "\${0%/*}/../glibc/ld.so" --library-path '$ORIGIN' "\${0%/*}/../glibc/node" "$@"
 # env would take a path with "=" for a variable.
 case $1 in *=*) set -- nice -n 0 "$@" ;; esac
@@ -37,33 +37,33 @@ terramirror_run "$@"
 `
 
 /** The Node.js of this mirror, with its license. None except on Linux. @throws plain system errors */
-export async function listNodeFiles(): Promise<TarFile[]> {
+export async function listNodeRuntimeFiles(): Promise<TarInputFile[]> {
   if (process.platform !== 'linux') return []
   // Where install.sh has added glibc, `execPath` is a script that starts this file.
-  const besideGlibc = fileURLToPath(new URL('../node/glibc/node', PROJECT_FOLDER))
-  const node = findPackedNode() ?? (existsSync(besideGlibc) ? besideGlibc : process.execPath)
+  const besideGlibc = fileURLToPath(new URL('../node/glibc/node', PROJECT_ROOT_URL))
+  const node = findBundledNode() ?? (existsSync(besideGlibc) ? besideGlibc : process.execPath)
   const license = join(node, '../../LICENSE')
   return [
-    await describeFile('node/bin/node', node, 0o755),
-    ...(existsSync(license) ? [await describeFile('node/LICENSE', license)] : []),
+    await tarEntryFromFile('node/bin/node', node, 0o755),
+    ...(existsSync(license) ? [await tarEntryFromFile('node/LICENSE', license)] : []),
   ]
 }
 
 /** The loader and the libraries with which that Node.js runs on any Linux. None unless this system has glibc. */
-export async function listGlibcFiles(): Promise<TarFile[]> {
+export async function listGlibcFiles(): Promise<TarInputFile[]> {
   const maps = await readFile('/proc/self/maps', 'utf8').catch(() => '')
   const mapped = [...maps.matchAll(/ (\/.*?)(?: \(deleted\))?$/gm)].map(([, path = '']) => path)
   const loader = mapped.find((path) => /^ld(?:\.so|-linux|-\d)/.test(basename(path)))
   if (loader === undefined) return []
   const directories = mapped.filter((path) => /^lib(?:c|stdc\+\+|gcc_s)[-.]/.test(basename(path))).map(dirname)
   const files = [
-    await describeFile('node/glibc/ld.so', loader, 0o755),
-    describeText('node/glibc/start', START_SCRIPT, 0o755),
-    describeText('node/glibc/LICENSE', NOTICE),
+    await tarEntryFromFile('node/glibc/ld.so', loader, 0o755),
+    tarEntryFromText('node/glibc/start', START_SCRIPT, 0o755),
+    tarEntryFromText('node/glibc/LICENSE', NOTICE),
   ]
   for (const name of LIBRARIES) {
     const path = directories.map((directory) => join(directory, name)).find((each) => existsSync(each))
-    if (path !== undefined) files.push(await describeFile(`node/glibc/${name}`, path))
+    if (path !== undefined) files.push(await tarEntryFromFile(`node/glibc/${name}`, path))
   }
   return files
 }

@@ -1,11 +1,11 @@
 import { glob, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import type { TarFile } from '../../base/files/tar.ts'
+import type { TarInputFile } from '../../base/files/tar.ts'
 import { INSTALLED_MIRROR_FILES } from '../../base/runtime/installed-mirror.ts'
-import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
-import { findUnbundled, UNBUNDLED, UNBUNDLED_FILES } from '../../base/runtime/unbundled.ts'
-import { describeFile, describeText } from './tar-files.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-folder.ts'
+import { findUnbundledPackage, UNBUNDLED_PACKAGE_FILES, UNBUNDLED_PACKAGES } from '../../base/runtime/unbundled.ts'
+import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
 
 /**
  * An allowlist, because anyone can download these files. The project directory may be a clone that also contains an
@@ -20,37 +20,38 @@ const OWN_FILES = [
  * The files of an npm package with the running program and all its dependencies except Node.js.
  * @throws plain system errors
  */
-export async function listProgramFiles(): Promise<TarFile[]> {
-  const project = fileURLToPath(PROJECT_FOLDER)
+export async function listCliPackageFiles(): Promise<TarInputFile[]> {
+  const project = fileURLToPath(PROJECT_ROOT_URL)
   const { name, version, license } = await readManifest(project)
   const dependencies: Record<string, unknown> = {}
-  for (const each of UNBUNDLED) dependencies[each] = (await readManifest(findUnbundled(each))).version
+  for (const each of UNBUNDLED_PACKAGES) dependencies[each] = (await readManifest(findUnbundledPackage(each))).version
   const manifest = {
     ...{ name, version, license, type: 'module', engines: { node: '>=24' } },
-    ...{ bin: { terramirror: 'dist/terramirror.js' }, dependencies, bundleDependencies: UNBUNDLED },
+    ...{ bin: { terramirror: 'dist/terramirror.js' }, dependencies, bundleDependencies: UNBUNDLED_PACKAGES },
   }
-  const files = [describeText('package/package.json', `${JSON.stringify(manifest, null, 2)}\n`)]
+  const files = [tarEntryFromText('package/package.json', `${JSON.stringify(manifest, null, 2)}\n`)]
   const add = async (prefix: string, directory: string, patterns: readonly string[]): Promise<void> => {
     const found = await Array.fromAsync(glob(patterns, { cwd: directory }), (file) => file.replaceAll('\\', '/'))
     // Sorted, so that all replicas of a release serve the same bytes.
-    for (const file of found.sort()) files.push(await describeFile(`${prefix}/${file}`, join(directory, file)))
+    for (const file of found.sort()) files.push(await tarEntryFromFile(`${prefix}/${file}`, join(directory, file)))
   }
   await add('package', project, OWN_FILES)
-  for (const each of UNBUNDLED) await add(`package/node_modules/${each}`, findUnbundled(each), UNBUNDLED_FILES)
+  for (const each of UNBUNDLED_PACKAGES)
+    await add(`package/node_modules/${each}`, findUnbundledPackage(each), UNBUNDLED_PACKAGE_FILES)
   return files
 }
 
 /** What the installed command knows about its mirror. */
-export interface InstalledMirror {
+export interface MirrorUrlAndCa {
   readonly url: URL
   /** PEM, if the mirror has its own CA. */
   readonly ca: string | undefined
 }
 
-export function listMirrorFiles({ url, ca = '' }: InstalledMirror): TarFile[] {
+export function listMirrorUrlAndCaFiles({ url, ca = '' }: MirrorUrlAndCa): TarInputFile[] {
   return [
-    describeText(`package/${INSTALLED_MIRROR_FILES.url}`, `${url}\n`),
-    describeText(`package/${INSTALLED_MIRROR_FILES.ca}`, ca),
+    tarEntryFromText(`package/${INSTALLED_MIRROR_FILES.url}`, `${url}\n`),
+    tarEntryFromText(`package/${INSTALLED_MIRROR_FILES.ca}`, ca),
   ]
 }
 

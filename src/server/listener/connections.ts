@@ -12,7 +12,7 @@ const FILES_PER_CONNECTION = 1.5
  * Tracks a server's connections. Node regards a connection without a request as busy, and does not track one that never
  * finished its TLS handshake. Either would delay a shutdown for minutes.
  */
-export class Connections {
+export class ConnectionTracker {
   /** By both addresses, which a plain socket and the TLS socket above it share. Unix sockets have no addresses. */
   readonly #open = new Map<string | Socket, { readonly socket: Socket; responses: number }>()
 
@@ -60,7 +60,7 @@ function getConnectionKey(socket: Socket): string | Socket {
 }
 
 /** Lowers a number of client connections, with a warning, until they cannot use up the process's file descriptors. */
-export function fitOpenFiles(configured: number, log: Log, openFiles = readOpenFilesLimit()): number {
+export function capConnectionsToUlimit(configured: number, log: Log, openFiles = readOpenFilesLimit()): number {
   const maxConnections = Math.floor(Math.max(openFiles - RESERVED_FILES, openFiles / 2) / FILES_PER_CONNECTION)
   if (maxConnections >= configured) return configured
   const needed = Math.ceil(configured * FILES_PER_CONNECTION) + RESERVED_FILES

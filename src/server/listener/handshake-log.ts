@@ -8,7 +8,7 @@ const CAUSES: Readonly<Record<string, string>> = {
 }
 
 /** Logs failed TLS handshakes, at most one in ten seconds. */
-export function createHandshakeLog(log: Log): (error: Error) => void {
+export function createTlsHandshakeErrorLogger(log: Log): (error: Error) => void {
   let last = Number.NEGATIVE_INFINITY
   return (error) => {
     if (performance.now() - last < INTERVAL_MS) return

@@ -3,11 +3,11 @@ import { createServer as createHttpsServer, type Server as HttpsServer, type Ser
 import type { ListenOptions, Socket } from 'node:net'
 import { MirrorError } from '../../base/errors.ts'
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
-import { bindAddress } from '../../config/address-kinds.ts'
-import { Connections } from './connections.ts'
+import { toBindAddress } from '../../config/address-kinds.ts'
+import { ConnectionTracker } from './connections.ts'
 import { type HeaderLimitOptions, rejectMalformedRequests } from './malformed-requests.ts'
-import { oneAtATime } from './pipelining.ts'
-import { claimSocket } from './unix-socket.ts'
+import { serializePipelinedRequests } from './pipelining.ts'
+import { listenOnPrivateUnixSocket } from './unix-socket.ts'
 
 /** A connection without any traffic is closed after this time. */
 const SOCKET_IDLE_TIMEOUT_MS = 300_000
@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT_MS = 300_000
 /** Where to listen: a host and a port (0: any free one), or the absolute path of a Unix socket. */
 export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
-export interface ListenerOptions extends HeaderLimitOptions {
+export interface HttpListenerOptions extends HeaderLimitOptions {
   readonly address: ListenAddress
   /** The configuration key of the address, for messages. */
   readonly key: 'listen' | 'admin.listen'
@@ -38,7 +38,7 @@ export interface ListenerOptions extends HeaderLimitOptions {
   readonly onHandshakeFailure: (error: Error) => void
 }
 
-export interface Listener {
+export interface HttpListener {
   /** The port, chosen by the system if 0 was configured; 0 for a socket. */
   readonly port: number
   /** Accepts nothing new, gives running responses up to `graceMs`, then closes all connections. */
@@ -49,9 +49,9 @@ export interface Listener {
  * Opens the port or socket. When the identity gets a new certificate, it is used without dropping connections.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function openListener(options: ListenerOptions): Promise<Listener> {
+export async function openHttpListener(options: HttpListenerOptions): Promise<HttpListener> {
   const { address, key, identity, accept, takesUploads = false, onHandshakeFailure } = options
-  const handle = oneAtATime(options.handle)
+  const handle = serializePipelinedRequests(options.handle)
   const http = {
     keepAliveTimeout: KEEP_ALIVE_MS,
     optimizeEmptyRequests: true,
@@ -66,7 +66,7 @@ export async function openListener(options: ListenerOptions): Promise<Listener> 
   server.setTimeout(SOCKET_IDLE_TIMEOUT_MS)
   if (accept !== undefined)
     interceptConnections(server, identity === undefined ? 'connection' : 'secureConnection', accept)
-  const connections = new Connections(server, options.maxConnections ?? 256)
+  const connections = new ConnectionTracker(server, options.maxConnections ?? 256)
   const release = await bind(server, address, key)
   const bound = server.address()
   return {
@@ -79,7 +79,7 @@ export async function openListener(options: ListenerOptions): Promise<Listener> 
 }
 
 function createSecureServer(
-  identity: NonNullable<ListenerOptions['identity']>,
+  identity: NonNullable<HttpListenerOptions['identity']>,
   http: ServerOptions,
   handle: RequestListener,
 ): HttpsServer {
@@ -99,10 +99,14 @@ function createSecureServer(
 }
 
 /** Resolves to a function that must be called before the server is closed. */
-async function bind(server: Server, address: ListenAddress, key: ListenerOptions['key']): Promise<() => Promise<void>> {
-  if ('socket' in address) return claimSocket(address.socket, (path) => listen(server, { path }))
+async function bind(
+  server: Server,
+  address: ListenAddress,
+  key: HttpListenerOptions['key'],
+): Promise<() => Promise<void>> {
+  if ('socket' in address) return listenOnPrivateUnixSocket(address.socket, (path) => listen(server, { path }))
   const { host, port } = address
-  await listen(server, { host: bindAddress(host), port }).catch((error: NodeJS.ErrnoException) => {
+  await listen(server, { host: toBindAddress(host), port }).catch((error: NodeJS.ErrnoException) => {
     // Without a code it is not an error of the system, but a bug.
     throw error.code === undefined ? error : listenError(error, { host, port, key })
   })
@@ -117,7 +121,7 @@ function listen(server: Server, options: ListenOptions): Promise<void> {
 }
 
 /** The URL of a listener on this machine; ends with `/`. `unix:PATH` for a socket. */
-export function urlOf(address: ListenAddress, { port, secure }: { port: number; secure: boolean }): string {
+export function formatListenerUrl(address: ListenAddress, { port, secure }: { port: number; secure: boolean }): string {
   if ('socket' in address) return `unix:${address.socket}`
   const { host } = address
   const everywhere = host === '0.0.0.0' || host === '::' || host === '127.0.0.1' || host === '::1'
@@ -126,7 +130,7 @@ export function urlOf(address: ListenAddress, { port, secure }: { port: number; 
 }
 
 /** The HTTP server gets connections by listening to this event. `accept` takes its place and may call it. */
-function interceptConnections(server: Server, event: string, accept: NonNullable<ListenerOptions['accept']>): void {
+function interceptConnections(server: Server, event: string, accept: NonNullable<HttpListenerOptions['accept']>): void {
   const listeners = server.listeners(event)
   server.removeAllListeners(event)
   server.on(event, (socket: Socket) => {
@@ -136,7 +140,7 @@ function interceptConnections(server: Server, event: string, accept: NonNullable
   })
 }
 
-async function closeServer(server: Server, connections: Connections, graceMs: number): Promise<void> {
+async function closeServer(server: Server, connections: ConnectionTracker, graceMs: number): Promise<void> {
   const closed = new Promise<void>((resolve) => server.close(() => resolve()))
   connections.closeIdle()
   // Busy connections become idle one by one. Node would keep them open for the whole keep-alive time.

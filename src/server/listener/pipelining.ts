@@ -9,7 +9,7 @@ const MAX_WAITING_IN_TOTAL = 5_000
  * Handles a connection's pipelined requests one at a time. Node.js would start them all concurrently, each with its own
  * open file and buffers. A connection is closed if it exceeds its own or the global limit on waiting requests.
  */
-export function oneAtATime(handle: RequestListener): RequestListener {
+export function serializePipelinedRequests(handle: RequestListener): RequestListener {
   const queues = new WeakMap<Socket, { length: number }>()
   let total = 0
   const createQueue = (socket: Socket): { length: number } => {

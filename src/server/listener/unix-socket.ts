@@ -17,7 +17,10 @@ const CONNECT_MS = 2_000
  * @throws MirrorError `CONFIGURATION` if a process listens there, the path is not a socket, or other users can write to
  *   the directory
  */
-export async function claimSocket(path: string, listen: (path: string) => Promise<void>): Promise<() => Promise<void>> {
+export async function listenOnPrivateUnixSocket(
+  path: string,
+  listen: (path: string) => Promise<void>,
+): Promise<() => Promise<void>> {
   if (Buffer.byteLength(path) > MAX_BYTES) throw unusableSocketError(path, `its path is longer than ${MAX_BYTES} bytes`)
   try {
     await prepareDirectory(path)

@@ -1,7 +1,7 @@
 import { Counter, Gauge, type Registry } from 'prom-client'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { PolicyObserver } from '../cache/observer.ts'
-import type { Objection } from '../policy/policy.ts'
+import type { PolicyViolation } from '../policy/policy.ts'
 
 /** Metrics of credentials, policies and the configuration that has them. */
 export class AccessMetrics implements PolicyObserver {
@@ -36,7 +36,7 @@ export class AccessMetrics implements PolicyObserver {
     this.#denials.inc({ code })
   }
 
-  policyViolated({ policy, rule, enforced }: Objection): void {
+  policyViolated({ policy, rule, enforced }: PolicyViolation): void {
     this.#violations.inc({ policy, rule, enforced: String(enforced) })
   }
 

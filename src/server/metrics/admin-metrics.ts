@@ -1,7 +1,7 @@
 import { Counter, Histogram, type Registry } from 'prom-client'
 
 /** What the admin API reports to the metrics, which implement this. Methods never throw. */
-export interface AdminObserver {
+export interface AdminApiObserver {
   /** A request has ended; `route` is the template, never the path itself. */
   adminRequestEnded(response: { readonly route: string; readonly status: number; readonly seconds: number }): void
   /** A request came without a token, or with a wrong or expired one. */
@@ -10,7 +10,7 @@ export interface AdminObserver {
   auditFailed(): void
 }
 
-export class AdminMetrics implements AdminObserver {
+export class AdminMetrics implements AdminApiObserver {
   readonly #requests: Counter<'route' | 'status'>
   readonly #seconds: Histogram<'route'>
   readonly #rejectedTokens: Counter<'reason'>
@@ -45,7 +45,7 @@ export class AdminMetrics implements AdminObserver {
     })
   }
 
-  adminRequestEnded({ route, status, seconds }: Parameters<AdminObserver['adminRequestEnded']>[0]): void {
+  adminRequestEnded({ route, status, seconds }: Parameters<AdminApiObserver['adminRequestEnded']>[0]): void {
     this.#requests.inc({ route, status: String(status) })
     this.#seconds.observe({ route }, seconds)
   }

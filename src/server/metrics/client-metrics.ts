@@ -1,10 +1,10 @@
 import { Counter, Histogram, type Registry } from 'prom-client'
 import type { CacheOutcome } from '../mirror/call.ts'
-import { LimitedLabels } from './limited-labels.ts'
-import { sum } from './sum.ts'
+import { LabelCardinalityLimiter } from './limited-labels.ts'
+import { sumMetricSeries } from './sum.ts'
 
 /** Equal responses, counted together. */
-export interface CountedResponse {
+export interface ResponseMetricSample {
   /** Template of the route, never the path itself. */
   readonly route: string
   readonly status: number
@@ -73,10 +73,10 @@ export class ClientMetrics {
       const outcome = String(labels.outcome)
       if (outcome !== 'none') answers[outcome] = (answers[outcome] ?? 0) + value
     }
-    return { answers, sentBytes: sum(await this.#bytes.get()), hitBytes: this.#hitBytes }
+    return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), hitBytes: this.#hitBytes }
   }
 
-  count(response: CountedResponse): void {
+  count(response: ResponseMetricSample): void {
     const { route, status, bytes, seconds, provider, staleForMs, times } = response
     const outcome = response.outcome ?? 'none'
     this.#requests.inc({ route, status: String(status), outcome }, times)
@@ -95,7 +95,7 @@ export class ClientMetrics {
 class ProviderMetrics {
   readonly #requests: Counter<'provider' | 'outcome'>
   readonly #bytes: Counter<'provider'>
-  readonly #labels: LimitedLabels
+  readonly #labels: LabelCardinalityLimiter
   readonly #outcomes = new Set<string>()
 
   constructor(registry: Registry) {
@@ -112,7 +112,7 @@ class ProviderMetrics {
       labelNames: ['provider'],
       registers,
     })
-    this.#labels = new LimitedLabels({
+    this.#labels = new LabelCardinalityLimiter({
       max: MAX_PROVIDERS,
       idleMs: PROVIDER_IDLE_MS,
       onDrop: (provider) => this.#drop(provider),

@@ -1,4 +1,4 @@
-export interface LimitedLabelsOptions {
+export interface LabelCardinalityOptions {
   readonly max: number
   /** A value that was not used for this long may be replaced. */
   readonly idleMs: number
@@ -12,13 +12,13 @@ export interface LimitedLabelsOptions {
  * Limits the number of values of a label that clients control. At the limit, a new value replaces the least recently
  * used value if that is idle. Otherwise it counts as `other`.
  */
-export class LimitedLabels {
-  readonly #options: LimitedLabelsOptions
+export class LabelCardinalityLimiter {
+  readonly #options: LabelCardinalityOptions
   readonly #now: () => number
   /** In order of last use, the oldest first. */
   readonly #usedAt = new Map<string, number>()
 
-  constructor(options: LimitedLabelsOptions) {
+  constructor(options: LabelCardinalityOptions) {
     this.#options = options
     this.#now = options.now ?? (() => performance.now())
   }

@@ -5,7 +5,7 @@ import { ITEM_KINDS, type ItemKind } from '../../terraform/protocol/item-address
 import type { Metrics } from './metrics.ts'
 
 /** Values that are read each time someone requests the metrics. */
-export interface LiveValues {
+export interface LiveMetricSources {
   readonly isReady: () => boolean
   readonly origins: () => readonly OriginState[]
   /** The number of cached packages or modules; undefined until all are counted. */
@@ -18,7 +18,7 @@ export interface LiveValues {
 /** A file system that does not respond must not hold up the metrics. */
 const STATFS_MS = 1_000
 
-export function showLiveValues(metrics: Metrics, values: LiveValues): void {
+export function registerLiveMetrics(metrics: Metrics, values: LiveMetricSources): void {
   const { isReady, origins, countItems, certificates, dataDir } = values
   metrics.onRead(() => {
     metrics.instance.setReady(isReady())

@@ -17,7 +17,7 @@ export interface MetricsOptions {
 }
 
 /** Sums over all series, since the start. */
-export interface Totals {
+export interface MetricTotals {
   /** Responses by cache outcome, without zeros. */
   readonly answers: Readonly<Record<string, number>>
   readonly sentBytes: number
@@ -56,7 +56,7 @@ export class Metrics {
   }
 
   /** Totals since the start, for display. */
-  async totals(): Promise<Totals> {
+  async totals(): Promise<MetricTotals> {
     await this.#update()
     return {
       ...(await this.clients.totals()),
@@ -68,7 +68,7 @@ export class Metrics {
   /** All metrics in the text format of Prometheus. */
   async text(): Promise<string> {
     await this.#update()
-    return `${await this.registry.metrics()}\n${await processMetrics().metrics()}`
+    return `${await this.registry.metrics()}\n${await getProcessMetricsRegistry().metrics()}`
   }
 
   async #update(): Promise<void> {
@@ -85,7 +85,7 @@ let processRegistry: Registry | undefined
  * The default metrics of prom-client: CPU time, memory, open files, event loop delay and garbage collection. There is
  * one registry per process, because its observers cannot be removed.
  */
-export function processMetrics(): Registry {
+export function getProcessMetricsRegistry(): Registry {
   if (processRegistry === undefined) {
     processRegistry = new Registry()
     collectDefaultMetrics({ register: processRegistry })

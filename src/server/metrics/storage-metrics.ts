@@ -1,12 +1,12 @@
 import { Counter, Gauge, type GaugeConfiguration, type Registry } from 'prom-client'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import type { EvictionReason, ScrubObserver, SpaceObserver } from '../cache/observer.ts'
-import { sum } from './sum.ts'
+import type { DiskSpaceObserver, EvictionReason, ScrubObserver } from '../cache/observer.ts'
+import { sumMetricSeries } from './sum.ts'
 
 const KIND_LABELS: Record<ItemKind, string> = { provider: 'package', module: 'module' }
 
 /** Current disk usage, in bytes. Undefined values are unknown, or limits that are not set. */
-export interface DiskUse {
+export interface DiskGaugeValues {
   /** Disk blocks of all stored files. */
   readonly used?: number | undefined
   /** Reserved for running downloads. */
@@ -20,7 +20,7 @@ export interface DiskUse {
   readonly minFree?: number | undefined
 }
 
-const DISK_GAUGES: readonly (readonly [keyof DiskUse, string, string])[] = [
+const DISK_GAUGES: readonly (readonly [keyof DiskGaugeValues, string, string])[] = [
   ['used', 'terramirror_disk_used_bytes', 'Disk usage of all stored files; missing until it has been measured.'],
   ['reserved', 'terramirror_disk_reserved_bytes', 'Disk space reserved for running downloads.'],
   ['limit', 'terramirror_disk_limit_bytes', 'The limit archives.maxSize; missing without one.'],
@@ -30,7 +30,7 @@ const DISK_GAUGES: readonly (readonly [keyof DiskUse, string, string])[] = [
 ]
 
 /** Metrics of the disk: usage, eviction, and damaged files. */
-export class StorageMetrics implements SpaceObserver, ScrubObserver {
+export class StorageMetrics implements DiskSpaceObserver, ScrubObserver {
   /** Total size of all stored archives and verification files. */
   readonly cacheBytes: Gauge
   readonly #damaged: Counter
@@ -43,7 +43,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
   readonly #orphans: MeasuredGauge
   readonly #dangling: MeasuredGauge
   readonly #cachedItems: Gauge<'kind'>
-  readonly #disk: ReadonlyMap<keyof DiskUse, MeasuredGauge>
+  readonly #disk: ReadonlyMap<keyof DiskGaugeValues, MeasuredGauge>
 
   constructor(registry: Registry) {
     const registers = [registry]
@@ -121,7 +121,10 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
 
   /** Totals of evictions since the start. */
   async evictions(): Promise<{ items: number; bytes: number }> {
-    return { items: sum(await this.#evictedItems.get()), bytes: sum(await this.#evictedBytes.get()) }
+    return {
+      items: sumMetricSeries(await this.#evictedItems.get()),
+      bytes: sumMetricSeries(await this.#evictedBytes.get()),
+    }
   }
 
   evicted({ reason, bytes }: { reason: EvictionReason; bytes: number }): void {
@@ -152,7 +155,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
   }
 
   /** Updates the given values of the disk usage. */
-  setDiskUsage(use: DiskUse): void {
+  setDiskUsage(use: DiskGaugeValues): void {
     for (const [key, gauge] of this.#disk) if (key in use) gauge.set(use[key])
   }
 }

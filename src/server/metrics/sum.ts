@@ -1,3 +1,3 @@
-export function sum({ values }: { readonly values: readonly { readonly value: number }[] }): number {
+export function sumMetricSeries({ values }: { readonly values: readonly { readonly value: number }[] }): number {
   return values.reduce((total, { value }) => total + value, 0)
 }

@@ -1,14 +1,14 @@
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
 import type { OriginState } from '../../admin-api/stock.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { RetryReason } from '../upstream/failure.ts'
-import type { UpstreamObserver } from '../upstream/observer.ts'
-import { sum } from './sum.ts'
+import type { UpstreamMetricsObserver } from '../upstream/observer.ts'
+import { sumMetricSeries } from './sum.ts'
 
 const MAX_HOSTS = 100
 
 /** Metrics of requests to origins, and to hosts that their responses link to. */
-export class UpstreamMetrics implements UpstreamObserver {
+export class UpstreamMetrics implements UpstreamMetricsObserver {
   readonly #requests: Counter<'host' | 'status'>
   readonly #seconds: Histogram<'host'>
   readonly #bytes: Counter<'host'>
@@ -108,7 +108,7 @@ export class UpstreamMetrics implements UpstreamObserver {
 
   /** Bytes received since the start. */
   async receivedBytes(): Promise<number> {
-    return sum(await this.#bytes.get())
+    return sumMetricSeries(await this.#bytes.get())
   }
 
   /** Sets the current health of each configured origin. */
@@ -128,7 +128,7 @@ export class UpstreamMetrics implements UpstreamObserver {
    * of other hosts, so those beyond the first hundred count as `other`.
    */
   hostLabel(host: string): string {
-    const origin = findOriginKey(this.#origins, host)
+    const origin = matchConfiguredOrigin(this.#origins, host)
     if (origin !== undefined) return origin
     if (this.#hosts.size < MAX_HOSTS) this.#hosts.add(host)
     return this.#hosts.has(host) ? host : 'other'

@@ -1,8 +1,8 @@
 import { Counter, Gauge, type Registry } from 'prom-client'
-import { REFUSALS } from '../../base/errors.ts'
-import type { MirrorObserver } from '../cache/observer.ts'
+import { VERIFICATION_ERROR_CODES } from '../../base/errors.ts'
+import type { FetchObserver } from '../cache/observer.ts'
 
-export class VerificationMetrics implements MirrorObserver {
+export class VerificationMetrics implements FetchObserver {
   readonly #verdicts: Counter<'verdict'>
   readonly #releaseChanges: Counter
   readonly #downloads: Gauge
@@ -16,7 +16,7 @@ export class VerificationMetrics implements MirrorObserver {
       registers,
     })
     // Prometheus cannot compute the increase of a series that appears later, so these start at zero.
-    for (const verdict of REFUSALS) this.#verdicts.inc({ verdict }, 0)
+    for (const verdict of VERIFICATION_ERROR_CODES) this.#verdicts.inc({ verdict }, 0)
     this.#releaseChanges = new Counter({
       name: 'terramirror_release_changes_total',
       help: 'How often an origin offered different files for a known version.',
@@ -29,7 +29,7 @@ export class VerificationMetrics implements MirrorObserver {
     })
   }
 
-  verificationEnded(verdict: Parameters<MirrorObserver['verificationEnded']>[0]): void {
+  verificationEnded(verdict: Parameters<FetchObserver['verificationEnded']>[0]): void {
     this.#verdicts.inc({ verdict })
   }
 

@@ -1,9 +1,9 @@
 import { createDeadline, type Deadline } from '../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../base/errors.ts'
-import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
+import { METADATA_TIMEOUT_MS } from '../../terraform/protocol/document-limit.ts'
 
 /** The deadline, hops and options of the request that a use case is serving. */
-export interface Call {
+export interface RequestContext {
   /** When the caller must have a response. Work that others may want continues after it. */
   readonly deadline: Deadline
   /** Mirrors that the request has already passed through (see `terraform/protocol/hops.ts`). */
@@ -17,12 +17,12 @@ export interface Call {
 }
 
 /** The context for a request that the mirror makes for itself or for an operator. It times out after `ms`. */
-export function ownCall(ms = DOCUMENT_LIMIT_MS): Call {
+export function createInternalContext(ms = METADATA_TIMEOUT_MS): RequestContext {
   return { deadline: createDeadline(ms), hops: [] }
 }
 
 /** The context for background work. It times out after `ms`, or ends early when the signal aborts. */
-export function originCall(cancelSignal: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
+export function createCancelableContext(cancelSignal: AbortSignal, ms = METADATA_TIMEOUT_MS): RequestContext {
   const { signal, remainingMs } = createDeadline(ms)
   return { deadline: { signal: AbortSignal.any([signal, cancelSignal]), remainingMs }, hops: [], cancelSignal }
 }
@@ -52,7 +52,10 @@ export interface CacheResult<T> {
 }
 
 /** The same result, current only while `condition` is true as well. */
-export function alsoWhile<T>(result: CacheResult<T>, condition: (() => boolean) | undefined): CacheResult<T> {
+export function addValidityCondition<T>(
+  result: CacheResult<T>,
+  condition: (() => boolean) | undefined,
+): CacheResult<T> {
   const { isCurrent } = result
   return isCurrent && condition ? { ...result, isCurrent: both(isCurrent, condition) } : result
 }
@@ -63,6 +66,6 @@ function both(a: () => boolean, b: () => boolean): () => boolean {
 }
 
 /** Makes a result expire, because another replica can outdate it at any time. `until` is a `performance.now()` time. */
-export function currentUntil<T>(until: number, result: CacheResult<T>): CacheResult<T> {
-  return until === Infinity ? result : alsoWhile(result, () => performance.now() < until)
+export function addValidityDeadline<T>(until: number, result: CacheResult<T>): CacheResult<T> {
+  return until === Infinity ? result : addValidityCondition(result, () => performance.now() < until)
 }

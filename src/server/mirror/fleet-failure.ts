@@ -1,12 +1,12 @@
-import { isMirrorError, isNotFound } from '../../base/errors.ts'
+import { isMirrorError, isNotFoundError } from '../../base/errors.ts'
 
 /**
  * Picks the error for a client after both the origin and the fleet's bucket have failed. The origin's error is more
  * informative, but its "not found" is not final, because the bucket also has versions that origins have withdrawn.
  */
-export function chooseFailure(originError: unknown, bucketError: unknown): unknown {
+export function chooseOriginOrBucketError(originError: unknown, bucketError: unknown): unknown {
   if (bucketError === undefined) return originError
-  const isMissing = isMirrorError(originError) && (originError.is('NOT_CACHED') || isNotFound(originError))
+  const isMissing = isMirrorError(originError) && (originError.is('NOT_CACHED') || isNotFoundError(originError))
   const isOutage = isMirrorError(bucketError) && bucketError.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
   return isOutage && !isMissing ? originError : bucketError
 }

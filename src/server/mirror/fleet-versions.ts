@@ -1,17 +1,20 @@
 import type { MirrorError } from '../../base/errors.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { Call } from './call.ts'
+import type { RequestContext } from './call.ts'
 
 /** The versions that any replica of a fleet has cached, for lists. `server/fleet/shared-versions.ts` implements it. */
-export interface FleetVersions<Address, Entry> {
+export interface FleetVersionSource<Address, Entry> {
   /** How long its results stay fresh. Milliseconds. */
   readonly freshForMs: number
   /** The cached versions that the origin's list lacks, because they are withdrawn or newer. Ignores bucket errors. */
-  unlisted(address: Address, listed: readonly { version: Version }[], call: Call): Promise<Entry[]>
+  unlisted(address: Address, listed: readonly { version: Version }[], call: RequestContext): Promise<Entry[]>
   /**
    * All cached versions, for when the origin provides no list. If the bucket fails, `failure` is set, and the entries
    * are from its last complete listing. `hasOwn` means that this replica has cached a version itself.
    * @throws MirrorError `BUCKET_*` if the mirror is sealed and there is no such listing
    */
-  all(address: Address, options: { call: Call; hasOwn: boolean }): Promise<{ entries: Entry[]; failure?: MirrorError }>
+  all(
+    address: Address,
+    options: { call: RequestContext; hasOwn: boolean },
+  ): Promise<{ entries: Entry[]; failure?: MirrorError }>
 }

@@ -1,9 +1,9 @@
 import type { RevalidationTimes } from '../../base/concurrency/revalidator.ts'
-import { isYoung } from '../../base/runtime/age.ts'
+import { isFresh } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
 /** How long cached metadata may be used, and how long the origin may take. Times are in milliseconds. */
-export interface Freshness extends RevalidationTimes {
+export interface FreshnessSettings extends RevalidationTimes {
   /** How long the checksums of a complete, frozen release are cached. By default, every check fetches them. */
   readonly releasesForMs?: number
   /** How long a 404 from the origin is cached. */
@@ -13,9 +13,9 @@ export interface Freshness extends RevalidationTimes {
 }
 
 /** The current times for an origin. Without a host, the times for registries. A reload may change them. */
-export type FreshnessFor = (hostname?: Hostname) => Freshness
+export type FreshnessLookup = (hostname?: Hostname) => FreshnessSettings
 
 /** The check is true for `limitMs` after `at`. A top-level function, so that the closure retains only numbers. */
-export function whileYoung(at: number, limitMs: number, now: () => number): () => boolean {
-  return () => isYoung(now() - at, limitMs)
+export function createFreshnessCheck(at: number, limitMs: number, now: () => number): () => boolean {
+  return () => isFresh(now() - at, limitMs)
 }

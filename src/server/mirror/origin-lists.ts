@@ -1,23 +1,29 @@
 import { LRUCache } from 'lru-cache'
 import { createDeadline } from '../../base/concurrency/deadline.ts'
-import { type Refresh, Revalidator } from '../../base/concurrency/revalidator.ts'
-import { isFromParent, isMirrorError, isNotFound, MirrorError, type NotFoundCode } from '../../base/errors.ts'
+import { type RevalidationRequest, Revalidator } from '../../base/concurrency/revalidator.ts'
+import {
+  isMirrorError,
+  isNotFoundError,
+  isRejectedByParent,
+  MirrorError,
+  type NotFoundCode,
+} from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { isYoung } from '../../base/runtime/age.ts'
+import { isFresh } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { UpstreamRequest } from '../upstream/provider-upstream.ts'
-import type { CacheResult, Call } from './call.ts'
-import type { ClientWork } from './client-work.ts'
-import { type FreshnessFor, whileYoung } from './freshness.ts'
-import { refreshFor } from './patience.ts'
-import { reviveError, storeError } from './stored-error.ts'
-import type { Sources } from './upstreams.ts'
+import type { CacheResult, RequestContext } from './call.ts'
+import type { ClientFetchTracker } from './client-work.ts'
+import { createFreshnessCheck, type FreshnessLookup } from './freshness.ts'
+import { createRefreshRequest } from './patience.ts'
+import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
+import type { UpstreamAvailability } from './upstreams.ts'
 
 /** A list of versions as an origin gives it. */
-export interface OriginList {
+export interface OriginVersionList {
   readonly versions: readonly {
     readonly version: Version
     readonly platforms?: readonly Platform[]
@@ -28,7 +34,7 @@ export interface OriginList {
 }
 
 /** Times are in milliseconds since 1970. */
-export interface RememberedList<List> {
+export interface CachedVersionListState<List> {
   /** The last response of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
   readonly found:
     | { readonly at: number; readonly list: List }
@@ -39,28 +45,28 @@ export interface RememberedList<List> {
 }
 
 /** What the lists of providers and the lists of modules have in common. */
-export interface OriginListsParts {
+export interface VersionListCacheParts {
   readonly cache: MetadataCache
-  readonly sources?: Sources
-  readonly freshness: FreshnessFor
+  readonly sources?: UpstreamAvailability
+  readonly freshness: FreshnessLookup
   /** Called after a failed refresh. Until `untilMs`, this origin's lists may be served stale without querying it. */
   readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
   /** Called with each list from an origin before it is served. `findBefore` reads the previous list. */
   readonly onList?: (
     address: string,
-    list: OriginList,
-    findBefore: () => Promise<OriginList | undefined>,
+    list: OriginVersionList,
+    findBefore: () => Promise<OriginVersionList | undefined>,
   ) => Promise<void>
   /** Ends all refreshes when the process stops. */
   readonly shutdown: AbortSignal
   /** Counts the refreshes that clients wait for. */
-  readonly clientWork?: ClientWork
+  readonly clientWork?: ClientFetchTracker
   readonly now: () => number
   readonly log: Log
 }
 
 /** How to fetch and parse the version lists of one kind of item. */
-export interface ListKind<Address, List> {
+export interface VersionListFetcher<Address, List> {
   readonly name: 'provider' | 'module'
   readonly formatAddress: (address: Address) => string
   /**
@@ -87,16 +93,16 @@ const MISSING_VERSION_MS = 5_000
  * Caches the version lists of origins. An expired list is refreshed, and served stale if the origin is slow or down. A
  * 404 is cached briefly. An outage is never cached as a 404.
  */
-export class OriginLists<Address extends { readonly hostname: Hostname }, List extends OriginList> {
-  readonly #parts: OriginListsParts
-  readonly #kind: ListKind<Address, List>
+export class VersionListCache<Address extends { readonly hostname: Hostname }, List extends OriginVersionList> {
+  readonly #parts: VersionListCacheParts
+  readonly #kind: VersionListFetcher<Address, List>
   readonly #revalidator: Revalidator<Entry<List>>
   /** A list may have thousands of entries: each stored object is parsed only once. */
   readonly #parsed = new WeakMap<object, List>()
   /** When each list was last refreshed because a version was missing. */
   readonly #forcedAt = new LRUCache<string, number>({ max: 5_000 })
 
-  constructor(parts: OriginListsParts, kind: ListKind<Address, List>) {
+  constructor(parts: VersionListCacheParts, kind: VersionListFetcher<Address, List>) {
     this.#parts = parts
     this.#kind = kind
     this.#revalidator = new Revalidator(parts)
@@ -106,7 +112,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    * The list for an address, from the cache while it is fresh.
    * @throws MirrorError the cached 404; the origin's error or `UPSTREAM_TIMEOUT` if nothing is cached
    */
-  get(address: Address, call: Call): Promise<CacheResult<List>> {
+  get(address: Address, call: RequestContext): Promise<CacheResult<List>> {
     return this.#get(address, call, { fromMs: call.listedSince ?? 0, isEnough: () => true })
   }
 
@@ -115,7 +121,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; the cause of the outage if only a stale
    *   list lacks it; any error from `get`
    */
-  async getVersion(address: Address, version: Version, call: Call): Promise<List['versions'][number]> {
+  async getVersion(address: Address, version: Version, call: RequestContext): Promise<List['versions'][number]> {
     const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
     const isEnough = (list: List): boolean => list.versions.some(isWanted)
     let result = await this.#get(address, call, { fromMs: 0, isEnough })
@@ -137,12 +143,12 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    * Fetches the origin's current list, or joins a running refresh. Never stale.
    * @throws MirrorError the origin's error; `UPSTREAM_TIMEOUT`
    */
-  async fetch(address: Address, call: Call): Promise<List> {
+  async fetch(address: Address, call: RequestContext): Promise<List> {
     return unwrapList((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, call))).value)
   }
 
   /** The cached state of a list. Does not query the origin. */
-  async peek(address: Address): Promise<RememberedList<List>> {
+  async peek(address: Address): Promise<CachedVersionListState<List>> {
     const key = this.#key(address)
     const entry = await this.#find(key)
     return { found: entry && { at: entry.at, ...entry.found }, failure: this.#revalidator.getLastFailure(key) }
@@ -159,7 +165,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    */
   async #get(
     address: Address,
-    call: Call,
+    call: RequestContext,
     { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
   ): Promise<CacheResult<List>> {
     const { now } = this.#parts
@@ -167,19 +173,21 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     const entry = await this.#find(key)
     const times = { ...this.#parts.freshness(address.hostname) }
     const { at = 0, found } = entry ?? {}
-    if (found && 'absent' in found && at >= fromMs && isYoung(now() - at, times.notFoundForMs)) throw found.absent
+    if (found && 'absent' in found && at >= fromMs && isFresh(now() - at, times.notFoundForMs)) throw found.absent
     const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
     if (at < fromMs) times.freshForMs = 0
     if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = MISSING_VERSION_MS
     const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, call))
-    const current = result.outcome === 'hit' && { isCurrent: whileYoung(at, times.freshForMs, now) }
+    const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }
   }
 
-  #refresh(address: Address, call: Call): Refresh<Entry<List>> {
+  #refresh(address: Address, call: RequestContext): RevalidationRequest<Entry<List>> {
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
     const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
-    return refreshFor(call, target, (abandoned) => this.#fetchFromOrigin(address, { hops: call.hops, abandoned }))
+    return createRefreshRequest(call, target, (abandoned) =>
+      this.#fetchFromOrigin(address, { hops: call.hops, abandoned }),
+    )
   }
 
   async #fetchFromOrigin(
@@ -219,7 +227,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   async #store(address: Address, entry: Entry<List>): Promise<Entry<List>> {
     const { at, found } = entry
-    const stored = 'list' in found ? { at, value: found.list } : { at, absent: storeError(found.absent) }
+    const stored = 'list' in found ? { at, value: found.list } : { at, absent: serializeMirrorError(found.absent) }
     await this.#parts.cache.set(this.#key(address), stored)
     this.#kind.onChange?.(address)
     return entry
@@ -236,7 +244,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
       this.#parsed.set(stored, list)
       return { at, found: { list } }
     }
-    const absent = 'absent' in stored ? reviveError(stored.absent) : undefined
+    const absent = 'absent' in stored ? deserializeMirrorError(stored.absent) : undefined
     return isNegativeResponse(absent) ? { at, found: { absent } } : undefined
   }
 
@@ -245,7 +253,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     const key = this.#key(address)
     const now = this.#parts.now()
     const last = this.#forcedAt.get(key)
-    if (last !== undefined && isYoung(now - last, FORCED_INTERVAL_MS)) return last
+    if (last !== undefined && isFresh(now - last, FORCED_INTERVAL_MS)) return last
     this.#forcedAt.set(key, now)
     return now
   }
@@ -270,11 +278,13 @@ function unwrapList<List>({ found }: Entry<List>): List {
 function isNegativeResponse(
   error: unknown,
 ): error is MirrorError<NotFoundCode | 'NOT_CACHED' | 'ORIGIN_NOT_ALLOWED' | 'PARENT_DENIED'> {
-  return isNotFound(error) || isFromParent(error)
+  return isNotFoundError(error) || isRejectedByParent(error)
 }
 
 /** Undefined if no list is cached. */
-export function listedVersions(remembered: RememberedList<OriginList>): Version[] | undefined {
+export function getVersionsFromCachedList(
+  remembered: CachedVersionListState<OriginVersionList>,
+): Version[] | undefined {
   const { found } = remembered
   return found !== undefined && 'list' in found ? found.list.versions.map(({ version }) => version) : undefined
 }

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Refresh } from '../../base/concurrency/revalidator.ts'
-import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import type { RevalidationRequest } from '../../base/concurrency/revalidator.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { Call } from './call.ts'
+import type { RequestContext } from './call.ts'
 
 /** How long to keep retrying a busy origin, in milliseconds. */
-export interface Patience {
+export interface OriginWaitLimits {
   /** The maximum wait for rate limits to end. */
   readonly rateLimitMs: number
   /** The maximum wait for metadata that takes longer than a client's deadline. */
@@ -22,7 +22,7 @@ const MIN_PAUSE_MS = 1_000
  * attempt finds its response.
  * @throws the error from `work` once a limit would be exceeded; the reason of the signal
  */
-export async function waitForOrigin<T>(work: () => Promise<T>, limits: Patience): Promise<T> {
+export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: OriginWaitLimits): Promise<T> {
   const startedAt = performance.now()
   for (;;) {
     try {
@@ -35,7 +35,10 @@ export async function waitForOrigin<T>(work: () => Promise<T>, limits: Patience)
   }
 }
 
-function findPause(error: unknown, { rateLimitMs, slowMs }: Patience): { ms: number; maxWaitMs: number } | undefined {
+function findPause(
+  error: unknown,
+  { rateLimitMs, slowMs }: OriginWaitLimits,
+): { ms: number; maxWaitMs: number } | undefined {
   if (!isMirrorError(error)) return undefined
   if (error.is('UPSTREAM_RATE_LIMITED')) {
     return { ms: Math.max(MIN_PAUSE_MS, error.fields.retryAfterMs), maxWaitMs: rateLimitMs }
@@ -44,13 +47,13 @@ function findPause(error: unknown, { rateLimitMs, slowMs }: Patience): { ms: num
 }
 
 /** What a caller waits for, and the origin that it comes from. */
-export interface OriginWork {
+export interface OriginFetchTarget {
   readonly name: string
   readonly hostname: Hostname
 }
 
 /** The origin did not respond within the time that a caller can wait. */
-export function slowOrigin({ name, hostname }: OriginWork): MirrorError<'UPSTREAM_TIMEOUT'> {
+export function originTimeoutError({ name, hostname }: OriginFetchTarget): MirrorError<'UPSTREAM_TIMEOUT'> {
   const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly`
   return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: `https://${hostname}/` })
 }
@@ -59,15 +62,15 @@ export function slowOrigin({ name, hostname }: OriginWork): MirrorError<'UPSTREA
  * Waits for `work` until `signal` fires. The work itself continues.
  * @throws MirrorError `UPSTREAM_TIMEOUT`; any error from `work`
  */
-export function waitFor<T>(work: Promise<T>, signal: AbortSignal, target: OriginWork): Promise<T> {
-  return untilAborted(work, signal, () => slowOrigin(target))
+export function awaitOriginOrTimeout<T>(work: Promise<T>, signal: AbortSignal, target: OriginFetchTarget): Promise<T> {
+  return awaitUnlessAborted(work, signal, () => originTimeoutError(target))
 }
 
 /** Describes a refresh with the deadline and the cancel signal of a request. */
-export function refreshFor<T>(
-  { deadline, cancelSignal }: Call,
-  target: OriginWork,
-  fetch: Refresh<T>['fetch'],
-): Refresh<T> {
-  return { fetch, cancelSignal, deadline: deadline.signal, timeoutError: () => slowOrigin(target) }
+export function createRefreshRequest<T>(
+  { deadline, cancelSignal }: RequestContext,
+  target: OriginFetchTarget,
+  fetch: RevalidationRequest<T>['fetch'],
+): RevalidationRequest<T> {
+  return { fetch, cancelSignal, deadline: deadline.signal, timeoutError: () => originTimeoutError(target) }
 }

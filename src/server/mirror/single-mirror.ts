@@ -1,30 +1,30 @@
-import type { FleetVersions } from './fleet-versions.ts'
-import type { FleetModules } from './modules/module-fleet.ts'
-import type { FleetArchives, FleetReleases } from './providers/provider-fleet.ts'
-import type { FleetHistory } from './visibility/version-history.ts'
+import type { FleetVersionSource } from './fleet-versions.ts'
+import type { FleetModuleSync } from './modules/module-fleet.ts'
+import type { FleetArchiveSync, FleetReleaseSync } from './providers/provider-fleet.ts'
+import type { FleetVersionDateSync } from './visibility/version-history.ts'
 
 const noop = async (): Promise<undefined> => undefined
 
-const versions: FleetVersions<unknown, never> = {
+const versions: FleetVersionSource<unknown, never> = {
   freshForMs: Infinity,
   unlisted: async () => [],
   all: async () => ({ entries: [] }),
 }
 
-const releases: FleetReleases = {
+const releases: FleetReleaseSync = {
   syncAndLookUp: (_id, _context, lookUp) => lookUp(),
   invalidate: () => false,
   checked() {},
   hasArchive: () => false,
 }
 
-const archives: FleetArchives = {
+const archives: FleetArchiveSync = {
   prepare: noop,
   replicate: async () => ({ uploadEarly() {}, freeze: noop, publishInBackground() {}, [Symbol.dispose]() {} }),
   publish: noop,
 }
 
-const modules: FleetModules = {
+const modules: FleetModuleSync = {
   fetch: (_id, { locate }) => locate().then((fetchFiles) => fetchFiles()),
   record: noop,
   find: noop,
@@ -33,10 +33,10 @@ const modules: FleetModules = {
   used() {},
 }
 
-const history: FleetHistory = { isDue: () => false, exchange: async (_key, own, { change }) => change(own) }
+const history: FleetVersionDateSync = { isDue: () => false, exchange: async (_key, own, { change }) => change(own) }
 
 /** Stands in for the fleet on a single mirror, so that the use cases need no special case. */
-export const SINGLE_MIRROR = {
+export const NO_OP_FLEET = {
   providerVersions: versions,
   moduleVersions: versions,
   releases,

@@ -1,12 +1,12 @@
 import { type ErrorCode, type ErrorFields, isMirrorError, MirrorError } from '../../base/errors.ts'
 
 /** An error as JSON, for the metadata cache. */
-export function storeError({ code, message, fields }: MirrorError): object {
+export function serializeMirrorError({ code, message, fields }: MirrorError): object {
   return { code, message, fields }
 }
 
 /** The inverse of `serializeMirrorError`. Undefined for any other value. */
-export function reviveError(stored: unknown): MirrorError | undefined {
+export function deserializeMirrorError(stored: unknown): MirrorError | undefined {
   if (isMirrorError(stored)) return stored
   if (typeof stored !== 'object' || stored === null || !('code' in stored) || !('message' in stored)) return undefined
   const { code, message } = stored

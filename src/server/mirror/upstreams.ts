@@ -2,40 +2,40 @@ import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
-import type { Parent } from '../upstream/parent-upstream.ts'
+import type { ParentMirror } from '../upstream/parent-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 
 /** Where uncached content can come from. `server/startup/foundation.ts` decides this for each origin or git host. */
-export interface Sources {
+export interface UpstreamAvailability {
   /** True if the origin itself must not be contacted. */
   isSealed(host: string): boolean
   /** True if there is any source: the origin, or the bucket of a fleet. Otherwise only an import adds content. */
   canFetch(host: string): boolean
   /** Only a sidecar has it. Undefined for its own in-house origins. */
-  readonly parentOf?: ((host: string) => Parent | undefined) | undefined
+  readonly parentOf?: ((host: string) => ParentMirror | undefined) | undefined
 }
 
 /** The upstream for the providers of an allowed origin; undefined exactly if `UpstreamAvailability.isSealed`. */
-export type UpstreamFor = (hostname: Hostname) => ProviderUpstream | undefined
+export type ProviderUpstreamLookup = (hostname: Hostname) => ProviderUpstream | undefined
 
 /** The same for modules. */
-export type ModuleUpstreamFor = (hostname: Hostname) => ModuleUpstream | undefined
+export type ModuleUpstreamLookup = (hostname: Hostname) => ModuleUpstream | undefined
 
 /** Signs on request for releases that cannot have a signature. */
-export interface Signer {
+export interface MirrorChecksumSigner {
   /** Signs digests, by file name, with the mirror's own key. */
   sign(digests: ReadonlyMap<string, string>): Promise<SignedChecksums>
   isNetworkMirror(hostname: Hostname): boolean
 }
 
 /** The error of a sealed mirror for something that is not cached. */
-export function notCached(item: string): MirrorError<'NOT_CACHED'> {
+export function notCachedError(item: string): MirrorError<'NOT_CACHED'> {
   const message = `${item} is not cached, and this mirror is sealed: import it, or warm it while online`
   return new MirrorError('NOT_CACHED', message, { item })
 }
 
 /** The error for a fetch that must not bring back what an operator has removed since it began. */
-export function purgedMeanwhile(item: string): MirrorError<'ITEM_PURGED'> {
+export function purgedDuringFetchError(item: string): MirrorError<'ITEM_PURGED'> {
   const message = `${item} was purged while this request was waiting; request it again if you still need it`
   return new MirrorError('ITEM_PURGED', message, { item })
 }

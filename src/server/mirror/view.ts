@@ -1,26 +1,26 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
-import { findProgram, type Program } from '../../terraform/protocol/programs.ts'
+import { findProgramByAddress, type MirroredProgram } from '../../terraform/protocol/programs.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { VersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
-import type { Objection } from '../policy/policy.ts'
-import type { CacheResult, Call } from './call.ts'
+import type { PolicyViolation } from '../policy/policy.ts'
+import type { CacheResult, RequestContext } from './call.ts'
 
 /** What a caller may see. It is the first argument of every client use case, and is checked only on entry. */
-export interface View {
+export interface CallerView {
   /** Part of the cache key of rendered responses. */
   readonly id: string
   /** False for the hosts of programs, so that code must opt in to treating a program as a provider. */
   readonly allowsOrigin: (hostname: Hostname) => boolean
   readonly servesPrograms?: (() => boolean) | undefined
   /** Undefined if no policy applies. */
-  readonly filter?: Filter | undefined
+  readonly filter?: VisibilityFilter | undefined
 }
 
 /** How to fetch a response that lists versions, and how to remove versions from it. */
-export interface Listing<Document> {
+export interface FilterableVersionList<Document> {
   readonly get: () => Promise<CacheResult<Document>>
   readonly getVersions: (document: Document) => readonly Version[]
   /** `notices` tell users when versions that are too new will appear. */
@@ -28,23 +28,31 @@ export interface Listing<Document> {
 }
 
 /** Applies the policies of a view. A hidden item fails with the same error as an item that does not exist. */
-export interface Filter {
+export interface VisibilityFilter {
   /** Whether anything can be hidden, or the policies only report. */
   readonly isEnforced: boolean
-  list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>>
+  list<Document>(
+    item: ItemAddress,
+    call: RequestContext,
+    listing: FilterableVersionList<Document>,
+  ): Promise<CacheResult<Document>>
   /** Runs `work` if the version is visible. Without `context`, no origin is queried for it. */
-  version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
+  version<T>(
+    item: ItemVersion,
+    call: RequestContext | undefined,
+    work: () => Promise<CacheResult<T>>,
+  ): Promise<CacheResult<T>>
   allowsRepository(address: RepositoryAddress): boolean
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
   /** The part of a constraint that the name and version rules allow, or undefined if none. Reports nothing. */
   narrowConstraint(item: ItemAddress, constraint: VersionConstraint): VersionConstraint | undefined
   /** The policy violations of each version, based on cached data. Contacts no origin and reports nothing. */
-  evaluateVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>>
+  evaluateVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, PolicyViolation[]>>
 }
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
-export function assertOriginAllowed(view: View, hostname: Hostname): void {
+export function assertOriginAllowed(view: CallerView, hostname: Hostname): void {
   if (view.allowsOrigin(hostname)) return
   const remedy = `add the host to "origins"${view.filter?.isEnforced ? ', and to your policy' : ''}`
   const message = `this mirror does not serve ${hostname}; its operator can ${remedy}`
@@ -52,26 +60,29 @@ export function assertOriginAllowed(view: View, hostname: Hostname): void {
 }
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
-export function assertProgramsServed(view: View, { name, address: { hostname } }: Program): void {
+export function assertProgramDownloadsEnabled(
+  view: CallerView,
+  { name, address: { hostname } }: MirroredProgram,
+): void {
   if (view.servesPrograms?.()) return
   const message = `this mirror does not serve ${name}; its operator can add "programs: {}" to the configuration`
   throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname })
 }
 
 /** Like `assertOriginAllowed`, for an item that may be a program. */
-export function assertServed(view: View, item: ItemAddress): void {
-  const program = findProgram(formatItemAddress(item))
+export function assertItemOriginServed(view: CallerView, item: ItemAddress): void {
+  const program = findProgramByAddress(formatItemAddress(item))
   if (program === undefined) assertOriginAllowed(view, item.address.hostname)
-  else assertProgramsServed(view, program)
+  else assertProgramDownloadsEnabled(view, program)
 }
 
 /** A hidden repository fails like one that is not configured. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
-export function assertRepositoryVisible(view: View, address: RepositoryAddress): void {
-  if (view.filter?.allowsRepository(address) === false) throw repositoryNotServed(address)
+export function assertRepositoryVisible(view: CallerView, address: RepositoryAddress): void {
+  if (view.filter?.allowsRepository(address) === false) throw repositoryNotServedError(address)
 }
 
 /** The error for a repository that is not configured, or hidden. */
-export function repositoryNotServed({ host, path }: RepositoryAddress): MirrorError<'ORIGIN_NOT_ALLOWED'> {
+export function repositoryNotServedError({ host, path }: RepositoryAddress): MirrorError<'ORIGIN_NOT_ALLOWED'> {
   const message = `this mirror does not serve ${host}/${path}; its operator can add it to "git"`
   return new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname: host })
 }
@@ -80,13 +91,13 @@ export function repositoryNotServed({ host, path }: RepositoryAddress): MirrorEr
  * A list with only the versions that a caller may see.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if nothing of it is visible; any error from `listing.get`
  */
-export async function listVisible<Document>(
-  view: View,
+export async function listVisibleVersions<Document>(
+  view: CallerView,
   item: ItemAddress,
-  call: Call,
-  listing: Listing<Document>,
+  call: RequestContext,
+  listing: FilterableVersionList<Document>,
 ): Promise<CacheResult<Document>> {
-  assertServed(view, item)
+  assertItemOriginServed(view, item)
   return await (view.filter?.list(item, call, listing) ?? listing.get())
 }
 
@@ -94,13 +105,13 @@ export async function listVisible<Document>(
  * Runs `work` if a caller may see the version.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if it is hidden; any error from `work`
  */
-export async function ifVisible<T>(
-  view: View,
+export async function runIfVisible<T>(
+  view: CallerView,
   item: ItemVersion,
-  call: Call | undefined,
+  call: RequestContext | undefined,
   work: () => Promise<CacheResult<T>>,
 ): Promise<CacheResult<T>> {
-  assertServed(view, item)
+  assertItemOriginServed(view, item)
   return await (view.filter?.version(item, call, work) ?? work())
 }
 
@@ -108,13 +119,13 @@ export async function ifVisible<T>(
  * Like `runIfVisible`, for a cache lookup. Returns undefined for a hidden version.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`
  */
-export async function findVisible<T>(
-  view: View,
+export async function findIfVisible<T>(
+  view: CallerView,
   item: ItemVersion,
   find: () => Promise<T | undefined>,
 ): Promise<T | undefined> {
   try {
-    return (await ifVisible(view, item, undefined, async () => ({ value: await find(), outcome: 'hit' }))).value
+    return (await runIfVisible(view, item, undefined, async () => ({ value: await find(), outcome: 'hit' }))).value
   } catch (error) {
     if (error instanceof MirrorError && error.is('VERSION_NOT_FOUND', 'NOT_CACHED')) return undefined
     throw error

@@ -1,25 +1,29 @@
-import { attempt } from '../../base/errors.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { formatItemAddress, parseFullAddress, separateVersion } from '../../terraform/protocol/item-address.ts'
-import { findProgramNamed } from '../../terraform/protocol/programs.ts'
+import {
+  formatItemAddress,
+  normalizeVersionSeparator,
+  parseFullItemAddress,
+} from '../../terraform/protocol/item-address.ts'
+import { findProgramByName } from '../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import {
   formatRepositoryAddress,
   isRepositoryName,
   parseRepositoryName,
 } from '../../terraform/protocol/repository-address.ts'
-import { hasPrefix } from './transfer/export-selection.ts'
+import { matchesNamePrefix } from './transfer/export-selection.ts'
 
 /** The prefix of full names that an operator means, or why there is none. */
-export type FoundPrefix = { readonly prefix: string } | { readonly problem: string; readonly isAmbiguous?: true }
+export type NamePrefixResult = { readonly prefix: string } | { readonly problem: string; readonly isAmbiguous?: true }
 
 /**
  * Resolves a prefix as typed in a command. The host is optional if only one origin has matching names, and a version
  * may follow `@`. A complete address matches only that item: `hashicorp/aws` does not match `hashicorp/awscc`.
  */
-export function findNamePrefix(text: string, names: readonly string[]): FoundPrefix {
+export function resolveNamePrefix(text: string, names: readonly string[]): NamePrefixResult {
   const candidates = isRepositoryName(text) ? expandRepository(text, names) : expandItem(text, names)
-  const [prefix, ...others] = candidates.filter((each) => names.some((name) => hasPrefix(name, each)))
+  const [prefix, ...others] = candidates.filter((each) => names.some((name) => matchesNamePrefix(name, each)))
   const quoted = JSON.stringify(redactInput(text))
   if (prefix === undefined)
     return { problem: `nothing that is cached matches ${quoted}; terramirror list shows the names` }
@@ -29,15 +33,15 @@ export function findNamePrefix(text: string, names: readonly string[]): FoundPre
 }
 
 /** Like `resolveNamePrefix`, but uses the text as it is if any name starts with it. */
-export function findLiteralPrefix(text: string, names: readonly string[]): FoundPrefix {
-  const isLiteral = text === '' || names.some((name) => hasPrefix(name, text))
-  return isLiteral ? { prefix: text } : findNamePrefix(text, names)
+export function resolvePrefixLiteralFirst(text: string, names: readonly string[]): NamePrefixResult {
+  const isLiteral = text === '' || names.some((name) => matchesNamePrefix(name, text))
+  return isLiteral ? { prefix: text } : resolveNamePrefix(text, names)
 }
 
 /** All spellings of a repository share one copy. */
 function expandRepository(text: string, names: readonly string[]): string[] {
   const isWhole = !/[/:]$/.test(text) && !/[\s?]/.test(text.trim())
-  const address = isWhole ? attempt(() => parseRepositoryName(text.trim())) : undefined
+  const address = isWhole ? tryOrUndefined(() => parseRepositoryName(text.trim())) : undefined
   if (address === undefined) return [text]
   const wanted = formatRepositoryAddress(address).toLowerCase()
   const copy = names.find((name) => name.toLowerCase() === wanted)
@@ -45,9 +49,9 @@ function expandRepository(text: string, names: readonly string[]): string[] {
 }
 
 function expandItem(text: string, names: readonly string[]): string[] {
-  const [written = '', ...rest] = separateVersion(text.trim()).split(/\s+/)
+  const [written = '', ...rest] = normalizeVersionSeparator(text.trim()).split(/\s+/)
   if (written === '') return []
-  const program = findProgramNamed(written)
+  const program = findProgramByName(written)
   const address = program === undefined ? written : formatProviderAddress(program.address)
   const hosts = /^[^/]*[.:]/.test(address)
     ? ['']
@@ -58,7 +62,7 @@ function expandItem(text: string, names: readonly string[]): string[] {
     .replace(/^v(?=\d)/, '')
     .replace(/^\d+(?:\.\d+)?$/, '$&.')
   return Array.from(hosts, (host) => {
-    const item = attempt(() => parseFullAddress(host + address))
+    const item = tryOrUndefined(() => parseFullItemAddress(host + address))
     return item === undefined ? [host + address, ...rest].join(' ') : `${formatItemAddress(item)} ${version}`
   })
 }

@@ -1,22 +1,22 @@
 import { setImmediate as yieldToOthers } from 'node:timers/promises'
 import type { PinRequest, PinSet } from '../../admin-api/changes.ts'
-import type { Fixed } from '../../admin-api/common.ts'
+import type { DeepReadonly } from '../../admin-api/common.ts'
 import { findJobFailure } from '../../admin-api/job-failure.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { withPauses } from '../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../base/concurrency/pause.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { namesHost, separateVersion } from '../../terraform/protocol/item-address.ts'
-import { findProgramNamed } from '../../terraform/protocol/programs.ts'
+import { addressIncludesHost, normalizeVersionSeparator } from '../../terraform/protocol/item-address.ts'
+import { findProgramByName } from '../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { parsePinnedItem } from '../cache/pins/pinned-item.ts'
-import { oldestFirst, type PinChange, type PinnedSet } from '../cache/pins/pinned-set.ts'
-import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import type { Job, JobItem } from './jobs/job.ts'
-import { isHere } from './jobs/job-items.ts'
+import { type PinnedSet, type PinSetUpdater, sortRefsOldestFirst } from '../cache/pins/pinned-set.ts'
+import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
+import { isJobItemSuccessful } from './jobs/job-items.ts'
 import type { JobContext } from './jobs/job-kind.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
@@ -25,14 +25,17 @@ const ITEMS_PER_BATCH = 5_000
 /** How long a request waits for the inventory to load. After that, the counts can be too low. */
 const INVENTORY_MS = 30_000
 
-export interface PinsParts {
-  readonly sets: PinnedSets
+export interface PinSetOperationsParts {
+  readonly sets: PinSetStore
   /** With other replicas, sets are changed here, and `catchUp` brings `sets` up to date. */
-  readonly fleet?: (Pick<PinnedSets, 'put' | 'delete'> & { catchUp(): Promise<void> }) | undefined
+  readonly fleet?: (Pick<PinSetStore, 'put' | 'delete'> & { catchUp(): Promise<void> }) | undefined
   readonly inventory: { all(): Iterable<Pick<CachedItem, 'name' | 'size'>>; whenComplete(): Promise<void> }
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
-  readonly jobs: { get(id: string): Job | Promise<Job>; itemsOf(id: string): Promise<readonly JobItem[]> }
+  readonly jobs: {
+    get(id: string): ReadonlyJob | Promise<ReadonlyJob>
+    itemsOf(id: string): Promise<readonly ReadonlyJobItem[]>
+  }
   readonly defaultHost: Hostname
   readonly readLockFile: (
     text: string,
@@ -41,10 +44,10 @@ export interface PinsParts {
 }
 
 /** Lets operators list, create and delete pin sets. */
-export class Pins {
-  readonly #parts: PinsParts
+export class PinSetOperations {
+  readonly #parts: PinSetOperationsParts
 
-  constructor(parts: PinsParts) {
+  constructor(parts: PinSetOperationsParts) {
     this.#parts = parts
   }
 
@@ -55,7 +58,7 @@ export class Pins {
   }: {
     readonly after?: string
     readonly limit: number
-  }): Promise<{ items: Fixed<PinSet>[]; next?: string }> {
+  }): Promise<{ items: DeepReadonly<PinSet>[]; next?: string }> {
     await this.#parts.fleet?.catchUp()
     const rest = this.#parts.sets.list().filter(({ name }) => after === undefined || name > after)
     const some = rest.slice(0, limit)
@@ -65,7 +68,7 @@ export class Pins {
   }
 
   /** @throws MirrorError `ITEM_NOT_FOUND` */
-  async get(name: string): Promise<Fixed<PinSet>> {
+  async get(name: string): Promise<DeepReadonly<PinSet>> {
     await this.#parts.fleet?.catchUp()
     const set = this.#parts.sets.get(name)
     if (set === undefined) throw unknownSet(name)
@@ -78,7 +81,7 @@ export class Pins {
    * @throws MirrorError `REQUEST_INVALID` with every invalid name, and for an empty set;
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
-  async put(name: string, request: Fixed<PinRequest>): Promise<Fixed<PinSet>> {
+  async put(name: string, request: DeepReadonly<PinRequest>): Promise<DeepReadonly<PinSet>> {
     const { jobs, defaultHost } = this.#parts
     const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
     const results: JobSummary[] = []
@@ -91,7 +94,8 @@ export class Pins {
     const ended = { ...job, state: 'done' } as const
     const summary = summarize(ended, items)
     // An error about the pin would hide why the job has failed.
-    if (!items.some(isHere) && findJobFailure(ended) !== undefined) await this.#markIncomplete(name, summary.incomplete)
+    if (!items.some(isJobItemSuccessful) && findJobFailure(ended) !== undefined)
+      await this.#markIncomplete(name, summary.incomplete)
     else await this.#put(name, [], [summary], job.createdAt)
   }
 
@@ -101,10 +105,10 @@ export class Pins {
     named: readonly string[],
     results: readonly JobSummary[],
     requestedAt?: string,
-  ): Promise<Fixed<PinSet>> {
+  ): Promise<DeepReadonly<PinSet>> {
     const cached = results.flatMap((result) => result.cached)
     const items = [...named, ...cached.map(({ item }) => item)]
-    const refs = oldestFirst(cached.flatMap((item) => item.refs ?? []))
+    const refs = sortRefsOldestFirst(cached.flatMap((item) => item.refs ?? []))
     const incomplete = results.find((result) => result.incomplete !== undefined)?.incomplete
     if (items.length === 0) {
       const effect = (await this.#markIncomplete(name, incomplete))
@@ -116,7 +120,7 @@ export class Pins {
       if (before === undefined) return { items, refs, incomplete }
       const earlier = before.refs ?? []
       if (requestedAt !== undefined && before.updatedAt > requestedAt) {
-        const all = { items: [...before.items, ...items], refs: oldestFirst([...earlier, ...refs]) }
+        const all = { items: [...before.items, ...items], refs: sortRefsOldestFirst([...earlier, ...refs]) }
         return { ...all, incomplete: incomplete ?? before.incomplete }
       }
       if (incomplete === undefined) return { items, refs }
@@ -147,25 +151,25 @@ export class Pins {
     if (!(await (this.#parts.fleet ?? this.#parts.sets).delete(name))) throw unknownSet(name)
   }
 
-  async #change(name: string, change: PinChange): Promise<Fixed<PinSet>> {
+  async #change(name: string, change: PinSetUpdater): Promise<DeepReadonly<PinSet>> {
     return await this.#describeSet(await (this.#parts.fleet ?? this.#parts.sets).put(name, change))
   }
 
   async #lockedItems(texts: readonly string[]): Promise<string[]> {
     const items: string[] = []
-    for await (const [index, text] of withPauses(texts.entries())) {
+    for await (const [index, text] of withEventLoopYields(texts.entries())) {
       const locked = await this.#parts.readLockFile(text, `lockFiles[${index}]`)
       items.push(...locked.map(({ address, version }) => `${formatProviderAddress(address)} ${version}`))
     }
     return items
   }
 
-  async #describeSet(set: PinnedSet): Promise<Fixed<PinSet>> {
+  async #describeSet(set: PinnedSet): Promise<DeepReadonly<PinSet>> {
     const [described] = await this.#addCachedTotals([set])
     return described ?? { ...set, held: 0, bytes: 0 }
   }
 
-  async #addCachedTotals(sets: readonly PinnedSet[]): Promise<Fixed<PinSet>[]> {
+  async #addCachedTotals(sets: readonly PinnedSet[]): Promise<DeepReadonly<PinSet>[]> {
     const counts = new Map(sets.map(({ name }) => [name, { held: 0, bytes: 0 }]))
     let scanned = 0
     const { inventory, repositories } = this.#parts
@@ -185,20 +189,20 @@ export class Pins {
 }
 
 interface JobSummary {
-  readonly cached: readonly JobItem[]
+  readonly cached: readonly ReadonlyJobItem[]
   /** Why the job did not provide all that was requested. */
   readonly incomplete?: string
   /** False for gaps that a site can live with, such as a source that is not mirrored. Its branches must still move. */
   readonly hasFailed: boolean
 }
 
-function summarize(job: Job, items: readonly JobItem[]): JobSummary {
+function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[]): JobSummary {
   const { id, state, coverage } = job
-  const cached = items.filter(isHere)
+  const cached = items.filter(isJobItemSuccessful)
   if (state !== 'done') return { cached, incomplete: `job ${id} did not finish`, hasFailed: true }
   if (findJobFailure(job, { strict: true }) === undefined) return { cached, hasFailed: false }
   const { optionalFailures = 0 } = coverage ?? {}
-  const failed = items.filter((item) => !isHere(item))
+  const failed = items.filter((item) => !isJobItemSuccessful(item))
   const hasFailed =
     failed.filter(({ code }) => code !== 'MODULE_SOURCE_REFUSED').length > optionalFailures ||
     failed.some(({ code }) => code?.startsWith('UPSTREAM_'))
@@ -224,10 +228,12 @@ function readItems(texts: readonly string[], defaultHost: Hostname): string[] {
 /** The full name for what the commands accept, such as `hashicorp/aws@5.100.0` or `terraform 1.15.5`. */
 function withHost(text: string, defaultHost: Hostname): string {
   if (isRepositoryName(text)) return text
-  const [address = '', ...rest] = separateVersion(text).split(' ')
-  const program = findProgramNamed(address)
+  const [address = '', ...rest] = normalizeVersionSeparator(text).split(' ')
+  const program = findProgramByName(address)
   if (program !== undefined) return [formatProviderAddress(program.address), ...rest].join(' ')
-  return [namesHost(address) || !address.includes('/') ? address : `${defaultHost}/${address}`, ...rest].join(' ')
+  return [addressIncludesHost(address) || !address.includes('/') ? address : `${defaultHost}/${address}`, ...rest].join(
+    ' ',
+  )
 }
 
 function invalid(problems: readonly string[]): MirrorError<'REQUEST_INVALID'> {

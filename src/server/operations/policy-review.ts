@@ -1,37 +1,37 @@
-import type { Explanation, Fact } from '../../admin-api/explain.ts'
-import type { HiddenItem } from '../../admin-api/policy.ts'
-import { withPauses } from '../../base/concurrency/pause.ts'
+import type { ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
+import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
+import { withEventLoopYields } from '../../base/concurrency/pause.ts'
 import { MirrorError } from '../../base/errors.ts'
 import {
   assertItemVersion,
-  forAddress,
+  dispatchByItemKind,
   type ItemAddress,
-  parseFullAddress,
+  parseFullItemAddress,
 } from '../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ListPage } from '../cache/list-page.ts'
-import { type Call, ownCall } from '../mirror/call.ts'
-import { listedVersions } from '../mirror/origin-lists.ts'
+import { createInternalContext, type RequestContext } from '../mirror/call.ts'
+import { getVersionsFromCachedList } from '../mirror/origin-lists.ts'
 import type { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
-import { formatObjection, type Objection } from '../policy/policy.ts'
-import type { Kinds } from './kinds/kind.ts'
-import { nameVersions } from './maintenance/fact.ts'
+import { formatPolicyViolation, type PolicyViolation } from '../policy/policy.ts'
+import type { OperationsByKind } from './kinds/kind.ts'
+import { formatNewestVersions } from './maintenance/fact.ts'
 
-export interface PolicyReviewParts {
+export interface PolicyExplainerParts {
   /** The current view of each named policy, and under `undefined` that of the global policy. */
   readonly views: () => ReadonlyMap<string | undefined, { readonly filter?: PolicyFilter }>
-  readonly kinds: Kinds
+  readonly kinds: OperationsByKind
   /** The names of what clients requested, each with the last time in milliseconds since 1970. */
   readonly listRequested: () => Promise<Iterable<readonly [string, number]>>
   readonly now: () => number
 }
 
 /** Reports what policies hide, and why. Only `findHiddenReason` and `reviewPublished` may query an origin. */
-export class PolicyReview {
-  readonly #parts: PolicyReviewParts
+export class PolicyExplainer {
+  readonly #parts: PolicyExplainerParts
 
-  constructor(parts: PolicyReviewParts) {
+  constructor(parts: PolicyExplainerParts) {
     this.#parts = parts
   }
 
@@ -39,7 +39,7 @@ export class PolicyReview {
    * Extends an explanation with what a policy's callers see.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
-  async explain(explanation: Explanation, policy: string | undefined): Promise<Explanation> {
+  async explain(explanation: ExplainResult, policy: string | undefined): Promise<ExplainResult> {
     const filter = this.#filterOf(policy)
     if (filter === undefined) return explanation
     const { address, version, summary, findings } = explanation
@@ -63,7 +63,7 @@ export class PolicyReview {
     }
     facts.push({ about: 'policy', verdict: 'ok', text: `${callers} may see it.` })
     if (!isRepositoryName(address)) {
-      const item = parseFullAddress(address)
+      const item = parseFullItemAddress(address)
       const known = (await this.#findVersions(item)).filter((each) => each === version)
       facts.push(...(await explainUndated(filter, item, known)))
     }
@@ -79,7 +79,7 @@ export class PolicyReview {
     days: number
     after?: string
     limit: number
-  }): Promise<ListPage<HiddenItem>> {
+  }): Promise<ListPage<PolicyHiddenItem>> {
     const { policy, days, after = '', limit } = query
     const filter = this.#filterOf(policy)
     if (filter === undefined) {
@@ -94,8 +94,8 @@ export class PolicyReview {
       const item = name.split(' ', 2).join(' ')
       if (item > after && at >= (requested.get(item) ?? since)) requested.set(item, at)
     }
-    const items: HiddenItem[] = []
-    for await (const [item, at] of withPauses([...requested].sort(([a], [b]) => (a < b ? -1 : 1)))) {
+    const items: PolicyHiddenItem[] = []
+    for await (const [item, at] of withEventLoopYields([...requested].sort(([a], [b]) => (a < b ? -1 : 1)))) {
       const violations = await findViolations(filter, item)
       if (violations.length === 0) continue
       if (items.length === limit) return { items, next: items.at(-1)?.item }
@@ -104,7 +104,7 @@ export class PolicyReview {
         item,
         lastRequestedAt: new Date(at).toISOString(),
         enforced,
-        reasons: violations.map(formatObjection),
+        reasons: violations.map(formatPolicyViolation),
       })
     }
     return { items }
@@ -120,7 +120,7 @@ export class PolicyReview {
     const key = policy === undefined ? 'policy' : `policies.${policy}`
     const violations = await findViolations(filter, `${address} ${version}`)
     if (violations.some((each) => each.policy === key && each.rule === 'minimumAge')) return true
-    return (await filter.listUndated(parseFullAddress(address), [version])).length > 0
+    return (await filter.listUndated(parseFullItemAddress(address), [version])).length > 0
   }
 
   /**
@@ -130,7 +130,9 @@ export class PolicyReview {
   async findHiddenReason(name: string, { queriesOrigin }: { queriesOrigin: boolean }): Promise<string | undefined> {
     const filter = this.#filterOf(undefined)
     const [violation] =
-      filter === undefined ? [] : await findViolations(filter, name, queriesOrigin ? ownCall() : undefined)
+      filter === undefined
+        ? []
+        : await findViolations(filter, name, queriesOrigin ? createInternalContext() : undefined)
     return violation && `it ${describeViolationEffect(violation)}`
   }
 
@@ -141,7 +143,7 @@ export class PolicyReview {
    */
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
-    const call = ownCall()
+    const call = createInternalContext()
     const views = [...this.#parts.views()]
     const evaluated = await Promise.all(
       views.map(async ([policy, { filter }]) => {
@@ -166,30 +168,35 @@ export class PolicyReview {
     filter: PolicyFilter,
     address: string,
     callers: string,
-  ): Promise<{ hidesAll: boolean; facts: Fact[] }> {
-    const item = parseFullAddress(address)
+  ): Promise<{ hidesAll: boolean; facts: ExplainFinding[] }> {
+    const item = parseFullItemAddress(address)
     const evaluated = [...(await filter.evaluateVersions(item, await this.#findVersions(item)))]
     const visible = evaluated
       .filter(([, violations]) => !violations.some(({ enforced }) => enforced))
       .map(([version]) => version)
     const all = evaluated.flatMap(([version, violations]) => violations.map((violation) => ({ version, violation })))
-    const hidden = [...Map.groupBy(all, ({ violation }) => formatObjection(violation)).values()].flatMap((group) =>
-      group
-        .slice(0, 1)
-        .map(({ violation }) => violationToFinding(violation, nameVersions(group.map(({ version }) => version)))),
+    const hidden = [...Map.groupBy(all, ({ violation }) => formatPolicyViolation(violation)).values()].flatMap(
+      (group) =>
+        group
+          .slice(0, 1)
+          .map(({ violation }) =>
+            violationToFinding(violation, formatNewestVersions(group.map(({ version }) => version))),
+          ),
     )
     const hidesAll = evaluated.length > 0 && visible.length === 0
-    const seen: Fact = hidesAll
+    const seen: ExplainFinding = hidesAll
       ? { about: 'policy', verdict: 'hidden', text: `${callers} see no version of it.` }
-      : { about: 'policy', verdict: 'ok', text: `${callers} may see ${nameVersions(visible) || 'it'}.` }
-    const others = hidden.map((fact): Fact => (hidesAll || fact.verdict === 'ok' ? fact : { ...fact, isPartial: true }))
+      : { about: 'policy', verdict: 'ok', text: `${callers} may see ${formatNewestVersions(visible) || 'it'}.` }
+    const others = hidden.map(
+      (fact): ExplainFinding => (hidesAll || fact.verdict === 'ok' ? fact : { ...fact, isPartial: true }),
+    )
     return { hidesAll, facts: [seen, ...others, ...(await explainUndated(filter, item, visible))] }
   }
 
   /** The versions that are cached or in the last list of the origin, ascending. */
   async #findVersions(item: ItemAddress): Promise<Version[]> {
-    const versions = forAddress(this.#parts.kinds, item)
-    const listed = listedVersions(await versions.peekList()) ?? []
+    const versions = dispatchByItemKind(this.#parts.kinds, item)
+    const listed = getVersionsFromCachedList(await versions.peekList()) ?? []
     return sortVersions(new Set([...listed, ...(await versions.cachedVersions())]))
   }
 
@@ -210,10 +217,10 @@ export class PolicyReview {
 }
 
 /** `name` is a full address, with or without a version. With `context`, the origin is queried for missing facts. */
-async function findViolations(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
+async function findViolations(filter: PolicyFilter, name: string, call?: RequestContext): Promise<PolicyViolation[]> {
   const [address = '', version] = name.split(' ')
   if (isRepositoryName(address)) return filter.evaluateRepository(parseRepositoryName(address))
-  const item = parseFullAddress(address)
+  const item = parseFullItemAddress(address)
   if (version !== undefined && call !== undefined)
     await filter.fetchProvenance({ ...item, version: assertItemVersion(item.kind, version) }, call)
   const evaluated =
@@ -221,19 +228,23 @@ async function findViolations(filter: PolicyFilter, name: string, call?: Call): 
   return [filter.evaluateAddress(item), ...evaluated].flat()
 }
 
-async function explainUndated(filter: PolicyFilter, item: ItemAddress, versions: readonly Version[]): Promise<Fact[]> {
+async function explainUndated(
+  filter: PolicyFilter,
+  item: ItemAddress,
+  versions: readonly Version[],
+): Promise<ExplainFinding[]> {
   const undated = await filter.listUndated(item, versions)
   if (undated.length === 0) return []
-  const text = `No date is known for ${nameVersions(undated)}. For minimumAge, a version counts as old until the mirror learns its date.`
+  const text = `No date is known for ${formatNewestVersions(undated)}. For minimumAge, a version counts as old until the mirror learns its date.`
   return [{ about: 'policy', verdict: 'ok', text }]
 }
 
-function describeViolationEffect(violation: Objection): string {
-  return `${violation.enforced ? 'is' : 'would be'} hidden by ${formatObjection(violation)}`
+function describeViolationEffect(violation: PolicyViolation): string {
+  return `${violation.enforced ? 'is' : 'would be'} hidden by ${formatPolicyViolation(violation)}`
 }
 
-function violationToFinding(violation: Objection, versions?: string): Fact {
-  const reason = `${formatObjection(violation)}${versions === undefined ? '' : ` (${versions})`}`
+function violationToFinding(violation: PolicyViolation, versions?: string): ExplainFinding {
+  const reason = `${formatPolicyViolation(violation)}${versions === undefined ? '' : ` (${versions})`}`
   const text = violation.enforced ? reason : `It would be hidden by ${reason}`
   return { about: 'policy', verdict: violation.enforced ? 'hidden' : 'ok', text: `${text}.` }
 }

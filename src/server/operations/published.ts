@@ -1,10 +1,10 @@
 import type { UncachedItem } from '../../admin-api/stock.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import { type ItemQuery, selectItems } from '../cache/inventory/item-index.ts'
+import { type CachedItemQuery, filterItemsByQuery } from '../cache/inventory/item-index.ts'
 import type { ListPage } from '../cache/list-page.ts'
 
 /** A package or module version that an in-house origin serves, whether it is cached or not. */
-export interface PublishedItem {
+export interface InHouseItem {
   /** As in `item-name.ts`. */
   readonly name: string
   readonly kind: ItemKind
@@ -15,46 +15,49 @@ export interface PublishedItem {
 }
 
 /** What all in-house origins serve. */
-export interface Published {
-  readonly items: readonly PublishedItem[]
+export interface InHouseItemListing {
+  readonly items: readonly InHouseItem[]
   /** One sentence for each origin, or path in one, that could not be read. */
   readonly warnings: readonly string[]
 }
 
 /** A page of cached rows, with the in-house items that are not cached. */
-export type PublishedPage<Row> = ListPage<Row> &
-  Pick<Published, 'warnings'> & { readonly uncached: readonly UncachedItem[] }
+export type PageWithInHouseItems<Row> = ListPage<Row> &
+  Pick<InHouseItemListing, 'warnings'> & { readonly uncached: readonly UncachedItem[] }
 
 /** Never rejects. Without `isCurrent`, the result may be a few seconds old. */
-export type ListPublished = (options: { readonly waitMs: number; readonly isCurrent?: boolean }) => Promise<Published>
+export type ListInHouseItems = (options: {
+  readonly waitMs: number
+  readonly isCurrent?: boolean
+}) => Promise<InHouseItemListing>
 
 /**
  * Returns the cached items plus the uncached in-house items, sorted by name. Used by the catalog, listings and exports.
  */
-export function withPublished<Cached extends { readonly name: string }>(
+export function mergeInHouseItems<Cached extends { readonly name: string }>(
   cached: readonly Cached[],
-  published: readonly PublishedItem[],
-): readonly (Cached | PublishedItem)[] {
+  published: readonly InHouseItem[],
+): readonly (Cached | InHouseItem)[] {
   if (published.length === 0) return cached
   const names = new Set(cached.map(({ name }) => name))
   return [...cached, ...published.filter(({ name }) => !names.has(name))].sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
 /** Adds the published items that match `query` to its page of cached rows. */
-export function pageWithPublished<Row extends { readonly item: string }>(
+export function addInHouseItemsToPage<Row extends { readonly item: string }>(
   page: ListPage<Row>,
-  query: ItemQuery,
-  parts: { published: readonly PublishedItem[]; pinsOf: (name: string) => readonly string[] },
+  query: CachedItemQuery,
+  parts: { published: readonly InHouseItem[]; pinsOf: (name: string) => readonly string[] },
 ): ListPage<Row> & { uncached: UncachedItem[] } {
   const { namespace, name, limit } = query
   // An in-house origin serves a module in every spelling, and lists it in lowercase.
-  const matching = selectItems(parts.published, {
+  const matching = filterItemsByQuery(parts.published, {
     ...query,
     namespace: namespace?.toLowerCase(),
     name: name?.toLowerCase(),
   }).filter((each) => page.next === undefined || each.name <= page.next)
   const cached = page.items.map((row) => ({ name: row.item, row }))
-  const all = withPublished(cached, matching)
+  const all = mergeInHouseItems(cached, matching)
   const shown = all.slice(0, limit)
   return {
     items: shown.flatMap((each) => ('row' in each ? [each.row] : [])),
@@ -63,7 +66,7 @@ export function pageWithPublished<Row extends { readonly item: string }>(
   }
 }
 
-function toUncachedRow({ name: item, kind, size, publishedAt }: PublishedItem, pins: readonly string[]): UncachedItem {
+function toUncachedRow({ name: item, kind, size, publishedAt }: InHouseItem, pins: readonly string[]): UncachedItem {
   const [address = '', version = '', platform = ''] = item.split(' ')
   const [origin = '', namespace = '', name = '', targetSystem = ''] = address.split('/')
   return {

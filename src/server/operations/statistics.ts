@@ -1,12 +1,12 @@
-import type { Statistics as StatisticsDocument } from '../../admin-api/stock.ts'
+import type { MirrorStatistics } from '../../admin-api/stock.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import type { Inventory } from '../cache/inventory/inventory.ts'
-import type { Usage } from '../cache/inventory/usage.ts'
-import type { SpaceFigures } from '../cache/space/space.ts'
+import type { CacheInventory } from '../cache/inventory/inventory.ts'
+import type { UsageTracker } from '../cache/inventory/usage.ts'
+import type { DiskSpaceStats } from '../cache/space/space.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
 /** How many of the most used items the statistics list. */
-export const TOP_ITEMS = 20
+export const MOST_USED_ITEMS_LIMIT = 20
 
 /** The responses since the start. */
 export interface TrafficTotals {
@@ -18,30 +18,30 @@ export interface TrafficTotals {
 }
 
 /** The functions are called for each `read`. */
-export interface StatisticsParts {
+export interface StatisticsCollectorParts {
   readonly mode: 'online' | 'sealed'
   /** Milliseconds since 1970. */
   readonly startedAt: number
-  readonly inventory: Inventory
+  readonly inventory: CacheInventory
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
-  readonly usage: Pick<Usage, 'top'>
+  readonly usage: Pick<UsageTracker, 'top'>
   readonly traffic: () => Promise<TrafficTotals>
-  readonly space: () => Promise<SpaceFigures>
-  readonly quarantine: () => Promise<StatisticsDocument['quarantine']>
-  readonly prefetch?: (() => StatisticsDocument['prefetch']) | undefined
+  readonly space: () => Promise<DiskSpaceStats>
+  readonly quarantine: () => Promise<MirrorStatistics['quarantine']>
+  readonly prefetch?: (() => MirrorStatistics['prefetch']) | undefined
 }
 
 /** Sums up what the mirror has done and what is cached. */
-export class Statistics {
-  readonly #parts: StatisticsParts
+export class StatisticsCollector {
+  readonly #parts: StatisticsCollectorParts
 
-  constructor(parts: StatisticsParts) {
+  constructor(parts: StatisticsCollectorParts) {
     this.#parts = parts
   }
 
   /** The current figures. @throws MirrorError `STORAGE_FAILED` */
-  async read(): Promise<StatisticsDocument> {
+  async read(): Promise<MirrorStatistics> {
     const { mode, startedAt, usage } = this.#parts
     const [traffic, { evictions, ...disk }, quarantine, copies] = await Promise.all([
       this.#parts.traffic(),
@@ -63,7 +63,7 @@ export class Statistics {
       sentBytes: traffic.sentBytes,
       receivedBytes: traffic.receivedBytes,
       savedBytes: Math.max(0, traffic.sentBytes - traffic.receivedBytes),
-      top: usage.top(TOP_ITEMS).map(({ name, hits, lastUsedAt }) => {
+      top: usage.top(MOST_USED_ITEMS_LIMIT).map(({ name, hits, lastUsedAt }) => {
         return { item: name, hits, lastUsedAt: new Date(lastUsedAt).toISOString() }
       }),
       evictions,
@@ -73,7 +73,7 @@ export class Statistics {
   }
 
   /** Null until the inventory is complete. */
-  #total(kind: ItemKind): StatisticsDocument['packages'] {
+  #total(kind: ItemKind): MirrorStatistics['packages'] {
     const { inventory } = this.#parts
     if (!inventory.isComplete) return { count: null, bytes: null }
     return { count: inventory.count(kind), bytes: inventory.bytes(kind) }

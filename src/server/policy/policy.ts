@@ -1,12 +1,12 @@
-import { type AddressPattern, matchesAddress } from '../../terraform/protocol/address-pattern.ts'
+import { type AddressPattern, matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
-import { findProgram } from '../../terraform/protocol/programs.ts'
-import { comparablePath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { findProgramByAddress } from '../../terraform/protocol/programs.ts'
+import { normalizeRepositoryPath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { isPrerelease, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
-  satisfies,
+  satisfiesConstraint,
   type VersionConstraint,
 } from '../../terraform/protocol/versions/version-constraint.ts'
 
@@ -14,13 +14,13 @@ const MAX_NAMED_PATTERNS = 3
 const SECTIONS: Record<ItemKind, 'providers' | 'modules'> = { provider: 'providers', module: 'modules' }
 
 /** Allows everything in `include` (by default everything), except for matches of `exclude`. */
-export interface Selection<Pattern> {
+export interface IncludeExcludePatterns<Pattern> {
   readonly include?: readonly Pattern[]
   readonly exclude: readonly Pattern[]
 }
 
 /** A minimum age in milliseconds that replaces the policy's own for some items, or for one version of them. */
-export interface AgeRule {
+export interface MinimumAgeOverride {
   readonly pattern: AddressPattern
   readonly version?: Version
   readonly age: number
@@ -30,16 +30,16 @@ export interface AgeRule {
 export interface Policy {
   /** Its key in the configuration: `policy` or `policies.NAME`. */
   readonly name: string
-  readonly providers?: Selection<AddressPattern>
-  readonly modules?: Selection<AddressPattern>
+  readonly providers?: IncludeExcludePatterns<AddressPattern>
+  readonly modules?: IncludeExcludePatterns<AddressPattern>
   /** Patterns are the full addresses of programs. */
-  readonly programs?: Selection<AddressPattern>
+  readonly programs?: IncludeExcludePatterns<AddressPattern>
   /** Patterns are `HOST/PATH` in lowercase. */
-  readonly git?: Selection<string>
+  readonly git?: IncludeExcludePatterns<string>
   readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
   /** Milliseconds; 0 for none. */
   readonly minimumAge: number
-  readonly minimumAgeFor: readonly AgeRule[]
+  readonly minimumAgeFor: readonly MinimumAgeOverride[]
   readonly preReleases: boolean
   /** Keys are long ids or fingerprints in uppercase. */
   readonly signers: readonly { readonly pattern: AddressPattern; readonly keys: readonly string[] }[]
@@ -48,7 +48,7 @@ export interface Policy {
 }
 
 /** Why a policy hides something. */
-export interface Objection {
+export interface PolicyViolation {
   readonly policy: string
   readonly rule: 'providers' | 'modules' | 'git' | 'programs' | 'versions' | 'preReleases' | 'minimumAge' | 'signers'
   readonly enforced: boolean
@@ -58,12 +58,12 @@ export interface Objection {
   readonly until?: number
 }
 
-export function isEnforced({ enforced }: Objection): boolean {
+export function isViolationEnforced({ enforced }: PolicyViolation): boolean {
   return enforced
 }
 
 /** A version's release date and signers. An unknown value violates no rule. */
-export interface VersionFacts {
+export interface VersionProvenance {
   readonly version: Version
   /** From when its age counts, in milliseconds since 1970. */
   readonly releasedAt?: number | undefined
@@ -72,31 +72,36 @@ export interface VersionFacts {
 }
 
 /** Checks a provider, module or program as a whole. */
-export function judgeAddress(policy: Policy, item: ItemAddress): Objection[] {
+export function findAddressViolations(policy: Policy, item: ItemAddress): PolicyViolation[] {
   const address = formatItemAddress(item)
-  const rule = findProgram(address) ? 'programs' : SECTIONS[item.kind]
-  const reason = findExclusion(policy[rule], (pattern) => matchesAddress(pattern, address))
+  const rule = findProgramByAddress(address) ? 'programs' : SECTIONS[item.kind]
+  const reason = findExclusionReason(policy[rule], (pattern) => matchesAddressPattern(pattern, address))
   return reason === undefined ? [] : [createViolation(policy, rule, reason)]
 }
 
 /** Ignores letter case, because many git hosts do. */
-export function judgeRepository(policy: Policy, { host, path }: RepositoryAddress): Objection[] {
-  const name = comparablePath(`${host}/${path}`)
-  const reason = findExclusion(policy.git, (pattern) => matchesGlob(comparablePath(pattern), name))
+export function findRepositoryViolations(policy: Policy, { host, path }: RepositoryAddress): PolicyViolation[] {
+  const name = normalizeRepositoryPath(`${host}/${path}`)
+  const reason = findExclusionReason(policy.git, (pattern) => matchesGlob(normalizeRepositoryPath(pattern), name))
   return reason === undefined ? [] : [createViolation(policy, 'git', reason)]
 }
 
 /** Checks one version of the provider or module with this full address, at the time `now`. */
-export function judgeVersion(policy: Policy, address: string, facts: VersionFacts, now: number): Objection[] {
+export function findVersionViolations(
+  policy: Policy,
+  address: string,
+  facts: VersionProvenance,
+  now: number,
+): PolicyViolation[] {
   const { version, releasedAt, signers = [] } = facts
-  const found: Objection[] = []
+  const found: PolicyViolation[] = []
   if (!policy.preReleases && isPrerelease(version))
     found.push(createViolation(policy, 'preReleases', 'it is a pre-release'))
   for (const { pattern, constraint } of policy.versions) {
-    if (!matchesAddress(pattern, address) || satisfies(version, constraint)) continue
+    if (!matchesAddressPattern(pattern, address) || satisfiesConstraint(version, constraint)) continue
     found.push(createViolation(policy, 'versions', `it does not satisfy "${formatVersionConstraint(constraint)}"`))
   }
-  for (const { keys } of signerRules(policy, address)) {
+  for (const { keys } of getMatchingSignerRules(policy, address)) {
     const others = signers.filter(
       (signer) => !keys.some((key) => key === signer?.keyId || key === signer?.fingerprint.toUpperCase()),
     )
@@ -104,7 +109,7 @@ export function judgeVersion(policy: Policy, address: string, facts: VersionFact
     const signed = others[0] === undefined ? 'it is not signed' : `it is signed by ${others[0].keyId}, not`
     found.push(createViolation(policy, 'signers', `${signed} by ${keys.join(' or ')}`))
   }
-  const age = minimumAgeOf(policy, address, version)
+  const age = getMinimumVersionAge(policy, address, version)
   if (age > 0 && releasedAt !== undefined && now < releasedAt + age) {
     const until = releasedAt + age
     found.push({
@@ -116,17 +121,21 @@ export function judgeVersion(policy: Policy, address: string, facts: VersionFact
 }
 
 /** Checks a version whose only date comes from an invalid signature. */
-export function judgeUnverified(policy: Policy, address: string, version: Version): Objection[] {
+export function findUnknownAgeViolations(policy: Policy, address: string, version: Version): PolicyViolation[] {
   const reason = 'its age is unknown, because its signature cannot be verified'
-  return minimumAgeOf(policy, address, version) > 0 ? [createViolation(policy, 'minimumAge', reason)] : []
+  return getMinimumVersionAge(policy, address, version) > 0 ? [createViolation(policy, 'minimumAge', reason)] : []
 }
 
 /**
  * The minimum age for the item with this full address. The most specific rule wins: first a rule with a version, then
  * the fewest wildcards, then the longest age. Without `version`, returns the longest age of any version.
  */
-export function minimumAgeOf({ minimumAge, minimumAgeFor }: Policy, address: string, version?: Version): number {
-  const matching = minimumAgeFor.filter(({ pattern }) => matchesAddress(pattern, address))
+export function getMinimumVersionAge(
+  { minimumAge, minimumAgeFor }: Policy,
+  address: string,
+  version?: Version,
+): number {
+  const matching = minimumAgeFor.filter(({ pattern }) => matchesAddressPattern(pattern, address))
   const ageOf = (wanted: Version | undefined): number | undefined =>
     matching
       .filter((rule) => rule.version === wanted)
@@ -136,18 +145,18 @@ export function minimumAgeOf({ minimumAge, minimumAgeFor }: Policy, address: str
   return Math.max(usual, ...matching.filter((rule) => rule.version !== undefined).map(({ age }) => age))
 }
 
-function countWildcards({ pattern }: AgeRule): number {
+function countWildcards({ pattern }: MinimumAgeOverride): number {
   return pattern.split('*').length - 1
 }
 
 /** The rules that say who must have signed the provider with this full address. */
-export function signerRules({ signers }: Policy, address: string): Policy['signers'] {
-  return signers.filter(({ pattern }) => matchesAddress(pattern, address))
+export function getMatchingSignerRules({ signers }: Policy, address: string): Policy['signers'] {
+  return signers.filter(({ pattern }) => matchesAddressPattern(pattern, address))
 }
 
 /** Why a selection leaves something out; undefined if it passes. */
-export function findExclusion<Pattern extends string>(
-  selection: Selection<Pattern> | undefined,
+export function findExclusionReason<Pattern extends string>(
+  selection: IncludeExcludePatterns<Pattern> | undefined,
   matches: (pattern: Pattern) => boolean,
 ): string | undefined {
   if (selection === undefined) return 'the policy does not have this section'
@@ -160,10 +169,10 @@ export function findExclusion<Pattern extends string>(
 }
 
 /** For example, `policies.payments.versions: it does not satisfy ">= 5.0.0"`. */
-export function formatObjection({ policy, rule, reason }: Objection): string {
+export function formatPolicyViolation({ policy, rule, reason }: PolicyViolation): string {
   return `${policy}.${rule}: ${reason}`
 }
 
-function createViolation({ name, enforce }: Policy, rule: Objection['rule'], reason: string): Objection {
+function createViolation({ name, enforce }: Policy, rule: PolicyViolation['rule'], reason: string): PolicyViolation {
   return { policy: name, rule, enforced: enforce, reason }
 }

@@ -1,8 +1,12 @@
-import { type AddressPattern, intersectPatterns, matchesAddress } from '../../terraform/protocol/address-pattern.ts'
-import { findExclusion, type Policy, type Selection } from './policy.ts'
+import {
+  type AddressPattern,
+  intersectAddressPatterns,
+  matchesAddressPattern,
+} from '../../terraform/protocol/address-pattern.ts'
+import { findExclusionReason, type IncludeExcludePatterns, type Policy } from './policy.ts'
 
 /** Whether the policies together allow any provider or module of a host. */
-export function showsOrigin(policies: readonly Policy[], hostname: string): boolean {
+export function isOriginVisibleUnderPolicies(policies: readonly Policy[], hostname: string): boolean {
   const enforced = policies.filter(({ enforce }) => enforce)
   const providers = enforced.map((policy) => policy.providers)
   const modules = enforced.map((policy) => policy.modules)
@@ -13,13 +17,18 @@ export function showsOrigin(policies: readonly Policy[], hostname: string): bool
 }
 
 /** Narrows `all` to what every selection includes. In what is left, `*` serves as a name that no exclusion mentions. */
-function passesAny(selections: readonly (Selection<AddressPattern> | undefined)[], all: AddressPattern): boolean {
+function passesAny(
+  selections: readonly (IncludeExcludePatterns<AddressPattern> | undefined)[],
+  all: AddressPattern,
+): boolean {
   let included = [all]
   for (const selection of selections) {
     const patterns = selection?.include ?? [all]
-    included = included.flatMap((a) => patterns.flatMap((b) => intersectPatterns(a, b) ?? []))
+    included = included.flatMap((a) => patterns.flatMap((b) => intersectAddressPatterns(a, b) ?? []))
   }
   return included.some((sample) =>
-    selections.every((each) => findExclusion(each, (pattern) => matchesAddress(pattern, sample)) === undefined),
+    selections.every(
+      (each) => findExclusionReason(each, (pattern) => matchesAddressPattern(pattern, sample)) === undefined,
+    ),
   )
 }

@@ -1,17 +1,18 @@
 import type { Config } from '../../config/schema.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
-import { policiesOf } from '../access/policies.ts'
-import type { Operations } from '../admin/operations.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
+import { getApplicablePolicies } from '../access/policies.ts'
+import type { AdminOperations } from '../admin/operations.ts'
 import type { AccessRules } from '../operations/access-rules/access-rules.ts'
-import { proposeEdits } from '../operations/access-rules/policy-edits.ts'
-import type { PolicyReview } from '../operations/policy-review.ts'
+import { proposePolicyEdits } from '../operations/access-rules/policy-edits.ts'
+import type { PolicyExplainer } from '../operations/policy-review.ts'
 
 /** Reads `config` at each call, so the results follow a reload. */
-export function createAccessRules(config: Config, review: PolicyReview): Operations['accessRules'] {
-  const isServed = (host: string) => findOriginKey(Object.keys(config.origins), host) !== undefined
+export function createAccessRuleOperations(config: Config, review: PolicyExplainer): AdminOperations['accessRules'] {
+  const isServed = (host: string) => matchConfiguredOrigin(Object.keys(config.origins), host) !== undefined
   return {
     read: () => readRules(config),
-    proposeEdits: (address, version) => proposeEdits(address, version, { rules: readRules(config), review, isServed }),
+    proposeEdits: (address, version) =>
+      proposePolicyEdits(address, version, { rules: readRules(config), review, isServed }),
   }
 }
 
@@ -19,7 +20,7 @@ export function createAccessRules(config: Config, review: PolicyReview): Operati
 function readRules(config: Config): AccessRules {
   const { auth, policies } = config
   return {
-    global: policiesOf(config, undefined)[0],
+    global: getApplicablePolicies(config, undefined)[0],
     named: new Map(Object.entries(policies).map(([name, rules]) => [name, { name: `policies.${name}`, ...rules }])),
     auth: auth && {
       anonymous: auth.anonymous === 'refuse' ? undefined : auth.anonymous,

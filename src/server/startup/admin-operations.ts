@@ -3,37 +3,37 @@ import { MirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import type { Operations } from '../admin/operations.ts'
-import { createPublish } from '../in-house/publishing.ts'
-import { addDetails } from '../in-house/uncached-details.ts'
-import { createUnpublishing } from '../in-house/unpublishing.ts'
-import { Activity } from '../operations/activity/activity.ts'
+import type { AdminOperations } from '../admin/operations.ts'
+import { createPublishOperation } from '../in-house/publishing.ts'
+import { addUncachedItemDetails } from '../in-house/uncached-details.ts'
+import { createUnpublishOperation } from '../in-house/unpublishing.ts'
+import { ActivityRecorder } from '../operations/activity/activity.ts'
 import { ActivityJournal } from '../operations/activity/activity-journal.ts'
-import { isFinal } from '../operations/jobs/job.ts'
-import { Jobs } from '../operations/jobs/jobs.ts'
-import { CachedCopies } from '../operations/maintenance/cached-copies.ts'
-import { Explain } from '../operations/maintenance/explain.ts'
-import { Purge } from '../operations/maintenance/purge.ts'
-import { Refresh } from '../operations/maintenance/refresh.ts'
-import { Restoration } from '../operations/maintenance/restoration.ts'
-import { Verify } from '../operations/maintenance/verify.ts'
+import { isFinalJobState } from '../operations/jobs/job.ts'
+import { JobScheduler } from '../operations/jobs/jobs.ts'
+import { CachedVersionRemover } from '../operations/maintenance/cached-copies.ts'
+import { ItemExplainer } from '../operations/maintenance/explain.ts'
+import { CachePurger } from '../operations/maintenance/purge.ts'
+import { OriginRefresher } from '../operations/maintenance/refresh.ts'
+import { LostFileRestorer } from '../operations/maintenance/restoration.ts'
+import { VerifyJobHandler } from '../operations/maintenance/verify.ts'
 import { VerifySchedule } from '../operations/maintenance/verify-schedule.ts'
-import { findLiteralPrefix } from '../operations/name-prefix.ts'
-import { Pins } from '../operations/pins.ts'
-import { PolicyReview } from '../operations/policy-review.ts'
-import { pageWithPublished } from '../operations/published.ts'
-import { NO_REPOSITORIES } from '../operations/repositories/repository-operations.ts'
-import { Statistics } from '../operations/statistics.ts'
-import { Stock } from '../operations/stock.ts'
-import type { Wanted } from '../operations/wanted/wanted.ts'
-import { Warm } from '../operations/warm/warm.ts'
-import { createAccessRules } from './access-rules.ts'
-import type { Mirror } from './assemble-mirror.ts'
-import { createCleanup } from './cleanup.ts'
+import { resolvePrefixLiteralFirst } from '../operations/name-prefix.ts'
+import { PinSetOperations } from '../operations/pins.ts'
+import { PolicyExplainer } from '../operations/policy-review.ts'
+import { addInHouseItemsToPage } from '../operations/published.ts'
+import { DISABLED_REPOSITORY_OPERATIONS } from '../operations/repositories/repository-operations.ts'
+import { StatisticsCollector } from '../operations/statistics.ts'
+import { CacheListing } from '../operations/stock.ts'
+import type { WantedListTracker } from '../operations/wanted/wanted.ts'
+import { CacheWarmer } from '../operations/warm/warm.ts'
+import { createAccessRuleOperations } from './access-rules.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
+import { createCacheCleanup } from './cleanup.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
-import type { ReloadResult } from './reload.ts'
-import { createTransfer } from './transfer.ts'
-import { openWanted } from './wanted.ts'
+import type { ConfigReloadResult } from './reload.ts'
+import { createExportImportOperations } from './transfer.ts'
+import { openWantedList } from './wanted.ts'
 
 /** How long a listing waits for an in-house origin. Commands wait a minute. */
 const LIST_WAIT_MS = 10_000
@@ -41,11 +41,11 @@ const LIST_WAIT_MS = 10_000
 const INVENTORY_MS = 60_000
 
 /** What operators can do, and the jobs that run in the background. */
-export interface RunningOperations extends Operations {
+export interface RunningAdminOperations extends AdminOperations {
   /** The caller closes it when no more requests are served. */
-  readonly activity: Activity
+  readonly activity: ActivityRecorder
   /** The caller closes it when no more requests are served. */
-  readonly wanted: Wanted
+  readonly wanted: WantedListTracker
   /**
    * Finishes replacements that a crash interrupted, and drops versions that were unpublished meanwhile. Call it before
    * serving anything.
@@ -62,37 +62,40 @@ export interface RunningOperations extends Operations {
   close(): Promise<void>
 }
 
-export function createOperations(mirror: Mirror, lastReload: () => ReloadResult | undefined): RunningOperations {
+export function createAdminOperations(
+  mirror: AssembledMirror,
+  lastReload: () => ConfigReloadResult | undefined,
+): RunningAdminOperations {
   const { config, dataDirectory, state, space, pins, inventory, origins, inHouse, fleet, metrics, view, now, log } =
     mirror
   const parts = { ...mirror, repositories: mirror.git?.operations, defaultHost: config.defaultOrigin }
-  const repositories = parts.repositories ?? NO_REPOSITORIES
+  const repositories = parts.repositories ?? DISABLED_REPOSITORY_OPERATIONS
   const pinsOf = (name: string) => pins.setsOf(name)
   const jobs =
-    fleet?.jobs ?? new Jobs({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
+    fleet?.jobs ?? new JobScheduler({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
   const activity = startActivity(mirror)
   const policyReview = createPolicyReview(mirror)
-  const restorer = new Restoration(parts)
-  const wanted = openWanted(mirror)
-  const listing = new Stock(parts)
-  const pinSets = new Pins({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile })
+  const restorer = new LostFileRestorer(parts)
+  const wanted = openWantedList(mirror)
+  const listing = new CacheListing(parts)
+  const pinSets = new PinSetOperations({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile })
   const warm = createWarm(mirror, policyReview, pinSets)
-  const localRefresh = new Refresh(parts)
+  const localRefresh = new OriginRefresher(parts)
   const refresh = fleet?.shareRefresh(localRefresh) ?? localRefresh
-  const localPurge = new Purge(parts)
-  const verify = new Verify({
+  const localPurge = new CachePurger(parts)
+  const verify = new VerifyJobHandler({
     ...parts,
     records: dataDirectory.records,
     restorer,
     rate: () => config.verify.rate,
     observer: metrics.storage,
   })
-  const explain = new Explain({
+  const explain = new ItemExplainer({
     ...parts,
     freshForMs: () => config.freshness.versions,
     settingsOf: (host) => findOriginConfig(config.origins, host),
   })
-  const statistics = new Statistics({
+  const statistics = new StatisticsCollector({
     ...parts,
     mode: config.mode,
     startedAt: now(),
@@ -101,11 +104,11 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     quarantine: () => dataDirectory.measureQuarantine(),
     prefetch: mirror.prefetch?.figures,
   })
-  const cache = new CachedCopies({ ...parts, deleteQuarantined: dataDirectory.deleteQuarantined })
-  const unpublishing = createUnpublishing({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
+  const cache = new CachedVersionRemover({ ...parts, deleteQuarantined: dataDirectory.deleteQuarantined })
+  const unpublishing = createUnpublishOperation({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
   jobs.register(warm.kind)
   jobs.register(verify)
-  const { isImporting, ...transfer } = createTransfer(mirror, { wanted, restoration: restorer })
+  const { isImporting, ...transfer } = createExportImportOperations(mirror, { wanted, restoration: restorer })
   return {
     replica: fleet?.replica,
     fleet: fleet?.inventory,
@@ -123,8 +126,8 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     },
     async withPublished(page, { details, ...query }) {
       const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
-      const all = { ...pageWithPublished(page, query, { published, pinsOf }), warnings }
-      return details ? await addDetails(all, mirror) : all
+      const all = { ...addInHouseItemsToPage(page, query, { published, pinsOf }), warnings }
+      return details ? await addUncachedItemDetails(all, mirror) : all
     },
     repositories,
     statistics: {
@@ -140,13 +143,13 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     origins: { list: () => origins.list(inventory.all()) },
     pins: pinSets,
     purge: fleet?.sharePurge(localPurge) ?? localPurge,
-    cleanup: createCleanup(mirror, { purge: localPurge, activity, isImporting }),
+    cleanup: createCacheCleanup(mirror, { purge: localPurge, activity, isImporting }),
     refresh: {
       refresh: (request, options) =>
         isRepositoryName(request.address) ? repositories.refresh(request, options) : refresh.refresh(request, options),
     },
     ...transfer,
-    publish: createPublish({ ...parts, policyReview }),
+    publish: createPublishOperation({ ...parts, policyReview }),
     unpublish: unpublishing,
     explain: {
       async explain(address, version, policy) {
@@ -157,7 +160,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       },
     },
     policy: policyReview,
-    accessRules: createAccessRules(config, policyReview),
+    accessRules: createAccessRuleOperations(config, policyReview),
     async recover() {
       await mirror.replacement.resume()
       await unpublishing.recover()
@@ -174,35 +177,39 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       const begin = () => jobs.start(verify, { prefix: '', repair: true })
       if (every !== 'off') void new VerifySchedule({ ...parts, records: state.records, every, begin }).run()
     },
-    hasJobs: () => jobs instanceof Jobs && jobs.list({ limit: 100 }).items.some(({ state }) => !isFinal(state)),
+    hasJobs: () =>
+      jobs instanceof JobScheduler && jobs.list({ limit: 100 }).items.some(({ state }) => !isFinalJobState(state)),
     close: () => jobs.close(),
   }
 }
 
 /** Expands a prefix. If nothing in the inventory matches, the prefix is kept, because the job reads the records. */
-async function resolvePrefix({ inventory, git }: Mirror, { prefix }: { readonly prefix: string }): Promise<string> {
+async function resolvePrefix(
+  { inventory, git }: AssembledMirror,
+  { prefix }: { readonly prefix: string },
+): Promise<string> {
   if (prefix === '') return prefix
   await settledWithin(inventory.whenComplete(), LIST_WAIT_MS)
   const names = [...inventory.all(), ...((await git?.operations.all()) ?? [])].map(({ name }) => name)
-  const found = findLiteralPrefix(prefix, names)
+  const found = resolvePrefixLiteralFirst(prefix, names)
   if ('prefix' in found) return found.prefix
   if (found.isAmbiguous) throw new MirrorError('ITEM_NOT_FOUND', found.problem, { item: redactInput(prefix) })
   return prefix
 }
 
 /** Starts to record the history, in the state directory or in a fleet's bucket. The caller closes the result. */
-function startActivity({ config, fleet, state, metrics, now, log }: Mirror): Activity {
+function startActivity({ config, fleet, state, metrics, now, log }: AssembledMirror): ActivityRecorder {
   const recordsCallers = config.history.callers
   const store = fleet?.shareActivity(recordsCallers) ?? new ActivityJournal({ state, recordsCallers, now, log })
-  const activity = new Activity({ store, totals: () => metrics.totals(), recordsCallers, now, log })
+  const activity = new ActivityRecorder({ store, totals: () => metrics.totals(), recordsCallers, now, log })
   const change = { code: 'RELEASE_CHANGED', message: 'it was republished with different content' }
   metrics.verification.onReleaseChanged = (item) =>
     activity.rejected({ ...change, item, caller: '', project: '', requestId: '' })
   return activity
 }
 
-function createPolicyReview({ access, inventory, usage, kinds, git, now }: Mirror): PolicyReview {
-  return new PolicyReview({
+function createPolicyReview({ access, inventory, usage, kinds, git, now }: AssembledMirror): PolicyExplainer {
+  return new PolicyExplainer({
     views: () => access.views,
     kinds,
     async listRequested() {
@@ -217,9 +224,9 @@ function createPolicyReview({ access, inventory, usage, kinds, git, now }: Mirro
   })
 }
 
-function createWarm(mirror: Mirror, policyReview: PolicyReview, pinSets: Pins): Warm {
+function createWarm(mirror: AssembledMirror, policyReview: PolicyExplainer, pinSets: PinSetOperations): CacheWarmer {
   const { config, inventory, fleet, access, git } = mirror
-  return new Warm({
+  return new CacheWarmer({
     ...mirror,
     pinSets,
     repositories: git?.operations,

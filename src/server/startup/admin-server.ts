@@ -3,31 +3,35 @@ import { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
 import type { AdminConfig } from '../../config/admin-schema.ts'
-import type { AdminEnv } from '../admin/admin-env.ts'
-import { ADMIN_BASE, accountForAdmin, createAdminRequestListener } from '../admin/admin-request-listener.ts'
+import type { AdminHonoEnv } from '../admin/admin-env.ts'
+import {
+  ADMIN_API_BASE_PATH,
+  createAdminRequestAccounting,
+  createAdminRequestListener,
+} from '../admin/admin-request-listener.ts'
 import { AuditLog } from '../admin/audit-log.ts'
-import type { Operations } from '../admin/operations.ts'
-import { Operators, operatorOf } from '../admin/operators.ts'
-import { createRequestListener, findHostileTarget } from '../http/request-listener.ts'
-import type { HttpEnv } from '../http/requests/exchange.ts'
+import type { AdminOperations } from '../admin/operations.ts'
+import { getRequestOperator, OperatorAuthenticator } from '../admin/operators.ts'
+import { createRequestListener, findMaliciousUrlError } from '../http/request-listener.ts'
+import type { HonoNodeEnv } from '../http/requests/exchange.ts'
 import { sendMetrics } from '../http/routes/health-routes.ts'
-import { type ListenerOptions, openListener, urlOf } from '../listener/listener.ts'
+import { formatListenerUrl, type HttpListenerOptions, openHttpListener } from '../listener/listener.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import { openAdminToken } from './admin-token.ts'
-import type { Mirror } from './assemble-mirror.ts'
+import { loadOrCreateAdminToken } from './admin-token.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 
 /** Name of the journal in the state store. */
 const AUDIT_JOURNAL = 'audit'
 
-interface AdminServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'> {
-  readonly operations: Operations
+interface AdminServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFailure'> {
+  readonly operations: AdminOperations
   /** Requests wait for this, so that no job of the previous process is reported as unknown. Must not reject. */
   readonly ready: Promise<void>
   /** Undefined for plain http. */
   readonly identity: TlsIdentity | undefined
 }
 
-type App = Pick<Hono<AdminEnv>, 'fetch'>
+type App = Pick<Hono<AdminHonoEnv>, 'fetch'>
 
 /** The running admin API. The caller closes it. */
 export interface AdminServer {
@@ -46,14 +50,17 @@ export interface AdminServer {
  * Serves the admin API and the console on their own listener. Undefined if the admin API is off.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then
  */
-export async function openAdminServer(mirror: Mirror, options: AdminServerOptions): Promise<AdminServer | undefined> {
+export async function openAdminServer(
+  mirror: AssembledMirror,
+  options: AdminServerOptions,
+): Promise<AdminServer | undefined> {
   const { admin: config, stateDir, defaultOrigin } = mirror.config
   if (config === 'off') return undefined
   const { state, catalog, access, fleet, metrics, version, now, log } = mirror
   const { operations, ready, identity, onHandshakeFailure } = options
   await using opened = new AsyncDisposableStack()
-  const token = await openAdminToken(config.token, stateDir)
-  const operators = new Operators(token, now, (jwt, required) => access.identities?.verify(jwt, required))
+  const token = await loadOrCreateAdminToken(config.token, stateDir)
+  const operators = new OperatorAuthenticator(token, now, (jwt, required) => access.identities?.verify(jwt, required))
   operators.replace(config.tokens ?? {})
   const journal = opened.use(await state.journal(AUDIT_JOURNAL))
   const audit = await AuditLog.open({ journal, now, onLine: fleet?.audit })
@@ -71,13 +78,13 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   })
   // They are separate apps, so a console session never grants access to the API.
   const api = createAdminRequestListener(withMetrics(app, metrics), parts)
-  const pages = createRequestListener<AdminEnv>(consoleApp, {
-    recorder: accountForAdmin(parts),
+  const pages = createRequestListener<AdminHonoEnv>(consoleApp, {
+    recorder: createAdminRequestAccounting(parts),
     proxies: parts.proxies,
-    findRejection: ({ url = '' }) => findHostileTarget(url),
+    findRejection: ({ url = '' }) => findMaliciousUrlError(url),
   })
   const isSocket = 'socket' in config.listen
-  const listener = await openListener({
+  const listener = await openHttpListener({
     address: config.listen,
     key: 'admin.listen',
     identity: isSocket ? undefined : withoutClientCertificates(identity),
@@ -94,13 +101,16 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
     stopping.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {}))
     await listener.close(graceMs)
   }
-  const url = urlOf(config.listen, { port: listener.port, secure: identity !== undefined })
-  log.info({ url: isSocket ? url : `${url}${ADMIN_BASE.slice(1)}/`, token: token.name }, 'the admin API is served')
+  const url = formatListenerUrl(config.listen, { port: listener.port, secure: identity !== undefined })
+  log.info(
+    { url: isSocket ? url : `${url}${ADMIN_API_BASE_PATH.slice(1)}/`, token: token.name },
+    'the admin API is served',
+  )
   return {
     url,
     async prepare(next) {
       // Opening the token may write a file, and a full disk must not delay a revocation.
-      const main = next.token === configuredToken ? undefined : await openAdminToken(next.token, stateDir)
+      const main = next.token === configuredToken ? undefined : await loadOrCreateAdminToken(next.token, stateDir)
       return () => {
         configuredToken = next.token
         operators.replace(next.tokens ?? {}, main)
@@ -112,11 +122,11 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
 
 /** `/metrics` is beside the API, so that scraping it does not load the app. */
 function withMetrics(app: App, metrics: Metrics): App {
-  const scrape = new Hono<HttpEnv>().get('/metrics', (context) => sendMetrics(context, metrics))
+  const scrape = new Hono<HonoNodeEnv>().get('/metrics', (context) => sendMetrics(context, metrics))
   const isScrape = ({ method, url }: Request): boolean => method === 'GET' && new URL(url).pathname === '/metrics'
   return {
     fetch(request, env) {
-      const mayScrape = operatorOf((env as HttpEnv['Bindings']).incoming).role !== 'publish'
+      const mayScrape = getRequestOperator((env as HonoNodeEnv['Bindings']).incoming).role !== 'publish'
       return (mayScrape && isScrape(request) ? scrape : app).fetch(request, env)
     },
   }
@@ -140,7 +150,7 @@ function isForConsole({ url = '', method, headers }: IncomingMessage): boolean {
 }
 
 /** The admin API requires its token, not a client certificate, which commands on the same machine do not have. */
-function withoutClientCertificates(identity: TlsIdentity | undefined): ListenerOptions['identity'] {
+function withoutClientCertificates(identity: TlsIdentity | undefined): HttpListenerOptions['identity'] {
   if (identity?.secureContext().requestCert !== true) return identity
   return {
     onChange: (listener) => identity.onChange(listener),

@@ -1,21 +1,21 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
-import { findNeededUses } from '../cache/inventory/import-times.ts'
-import type { Installer } from '../installer/installer.ts'
+import { createUsageRetentionFilter } from '../cache/inventory/import-times.ts'
+import type { CliInstallerPackager } from '../installer/installer.ts'
 import { Catalog } from '../operations/catalog/catalog.ts'
 import { createModuleDocsReader } from '../operations/catalog/module-docs.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
-import { Stock } from '../operations/stock.ts'
-import { ConfiguredAccess } from './configured-access.ts'
-import { type Foundation, openFoundation } from './foundation.ts'
+import { CacheListing } from '../operations/stock.ts'
+import { AccessControl } from './configured-access.ts'
+import { type MirrorInfrastructure, openMirrorInfrastructure } from './foundation.ts'
 import { startPrefetch } from './prefetch.ts'
-import { createRepositories } from './repositories.ts'
+import { createGitRepositoryServices } from './repositories.ts'
 import type { ServerOptions } from './server-options.ts'
-import { readTrustedKeys } from './signed-export.ts'
-import { createUseCases, type UseCases } from './use-cases.ts'
+import { readTrustedExportKeys } from './signed-export.ts'
+import { createMirrorUseCases, type MirrorUseCases } from './use-cases.ts'
 
 /** All components of a mirror except its listeners and admin operations. Disposing of it ends all running work. */
-export type Mirror = Awaited<ReturnType<typeof assembleMirror>>
+export type AssembledMirror = Awaited<ReturnType<typeof assembleMirror>>
 
 /**
  * Opens the directories and puts the use cases together. The caller disposes of the result.
@@ -24,12 +24,14 @@ export type Mirror = Awaited<ReturnType<typeof assembleMirror>>
 export async function assembleMirror(options: ServerOptions) {
   await using opened = new AsyncDisposableStack()
   const controller = new AbortController()
-  const infrastructure = await openFoundation(options, controller.signal, opened)
+  const infrastructure = await openMirrorInfrastructure(options, controller.signal, opened)
   const { config, sharedStore, inHouse, inventory, usage, itemRecords, shutdown } = infrastructure
-  const useCases = await createUseCases(infrastructure, (...list) => access.observeList(...list))
-  const access: ConfiguredAccess = new ConfiguredAccess(infrastructure, useCases)
+  const useCases = await createMirrorUseCases(infrastructure, (...list) => access.observeList(...list))
+  const access: AccessControl = new AccessControl(infrastructure, useCases)
   const git =
-    Object.keys(config.git).length === 0 ? undefined : createRepositories(infrastructure, access, useCases.fleet)
+    Object.keys(config.git).length === 0
+      ? undefined
+      : createGitRepositoryServices(infrastructure, access, useCases.fleet)
   const parts = { ...infrastructure, ...useCases }
   const prefetch = await startPrefetch(parts, access)
   const installer = openInstallerLazily(infrastructure, opened)
@@ -55,7 +57,7 @@ export async function assembleMirror(options: ServerOptions) {
      * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
      */
     async prepare(next: Config): Promise<() => void> {
-      if (next.trustedExportKeys !== undefined) await readTrustedKeys(next.trustedExportKeys)
+      if (next.trustedExportKeys !== undefined) await readTrustedExportKeys(next.trustedExportKeys)
       const steps = [await infrastructure.prepareOrigins(next), await access.prepare(next)]
       return () => {
         for (const step of steps) step()
@@ -65,7 +67,7 @@ export async function assembleMirror(options: ServerOptions) {
     async loadInventory(): Promise<void> {
       await Promise.all([usage.load(), inventory.start(itemRecords, shutdown)])
       if (shutdown.aborted) return
-      usage.retain(findNeededUses(inventory))
+      usage.retain(createUsageRetentionFilter(inventory))
       await infrastructure.derived
         .retain((original) => config.archives.uncompressed && infrastructure.holds.isUsed(original))
         .catch((err) => infrastructure.log.warn({ err }, 'could not delete unused uncompressed copies'))
@@ -81,18 +83,18 @@ export async function assembleMirror(options: ServerOptions) {
 }
 
 /** The installer loads when the first client requests one of its files. `opened` closes it. */
-function openInstallerLazily({ dataDirectory, shutdown }: Foundation, opened: AsyncDisposableStack) {
-  let installer: Promise<Installer> | undefined
+function openInstallerLazily({ dataDirectory, shutdown }: MirrorInfrastructure, opened: AsyncDisposableStack) {
+  let installer: Promise<CliInstallerPackager> | undefined
   opened.defer(async () => await (await installer)?.[Symbol.asyncDispose]())
   return () =>
     (installer ??= import('../installer/installer.ts').then(
-      ({ Installer }) => new Installer({ blobs: dataDirectory.blobs, shutdown }),
+      ({ CliInstallerPackager }) => new CliInstallerPackager({ blobs: dataDirectory.blobs, shutdown }),
     ))
 }
 
 /** All items and repositories of the data directory, or in a fleet of the bucket. */
 async function listContents(
-  { fleet, inventory }: Foundation & UseCases,
+  { fleet, inventory }: MirrorInfrastructure & MirrorUseCases,
   repositories: RepositoryOperations | undefined,
   signal: AbortSignal,
 ) {
@@ -102,9 +104,12 @@ async function listContents(
 }
 
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */
-function createCatalog(parts: Foundation & UseCases, repositories: RepositoryOperations | undefined): Catalog {
+function createCatalog(
+  parts: MirrorInfrastructure & MirrorUseCases,
+  repositories: RepositoryOperations | undefined,
+): Catalog {
   const { blobs, pins, moduleStore, calls, sources, inHouse, kinds, fleet, now } = parts
-  const listing = fleet?.inventory ?? new Stock(parts)
+  const listing = fleet?.inventory ?? new CacheListing(parts)
   const usage = fleet?.usage ?? parts.usage
   return new Catalog({
     contents: (signal) => listContents(parts, repositories, signal),

@@ -4,17 +4,17 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { createProxySelector } from '../../base/net/proxy.ts'
 import type { Config } from '../../config/schema.ts'
-import type { SharedConfig } from '../../config/shared-schema.ts'
+import type { SharedBucketConfig } from '../../config/shared-schema.ts'
 import type { S3Location } from '../store/bucket/s3-client.ts'
-import { createDial } from '../upstream/git/dial.ts'
-import { createTrustedRoots } from '../upstream/trusted-roots.ts'
+import { createSsrfSafeDialer } from '../upstream/git/dial.ts'
+import { createTlsTrustStore } from '../upstream/trusted-roots.ts'
 
 /** Firewalls drop packets without a response, so a direct connection gets only this head start on the proxy. */
 const HEAD_START_MS = 300
 
 /** The bucket of a fleet, with the CAs and the proxy that lead to it. @throws MirrorError `CONFIGURATION` */
-export async function locateBucket(
-  shared: SharedConfig,
+export async function resolveBucketLocation(
+  shared: SharedBucketConfig,
   { proxy, noProxy = '', caFile, connectTimeout, allowLegacyTls }: Config['upstream'],
   env: NodeJS.ProcessEnv,
 ): Promise<S3Location> {
@@ -25,24 +25,27 @@ export async function locateBucket(
     ...(await readCa('AWS_CA_BUNDLE', env.AWS_CA_BUNDLE)),
     ...(await readCa('upstream.caFile', hasProxy ? caFile : undefined)),
   ]
-  const roots = createTrustedRoots(ca, new Map(), allowLegacyTls)
+  const roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
   const dial = (host: string, port: number): Promise<Socket> | undefined => {
     const url = new URL(`https://${isIPv6(host) ? `[${host}]` : host}:${port}`)
     if (proxies.find(url) === undefined) return undefined
     const options = { hostname: url.host, address: undefined, allowPrivateAddresses: true, roots }
     const through = (selector: typeof proxies) => () =>
-      createDial({ ...options, proxies: selector, connectTimeoutMs: connectTimeout })(url)
+      createSsrfSafeDialer({ ...options, proxies: selector, connectTimeoutMs: connectTimeout })(url)
     const proxied = () =>
       through(proxies)().catch((error: Error) => {
         throw new Error(`no connection to ${url.host} through the proxy: ${error.message}`)
       })
-    return shared.useProxy === 'always' ? proxied() : dialEither(through(createProxySelector(undefined)), proxied)
+    return shared.useProxy === 'always' ? proxied() : dialWithFallback(through(createProxySelector(undefined)), proxied)
   }
   return { ...shared, network: { dial, trust: () => roots.find('') } }
 }
 
 /** Tries `fallback` too if `preferred` fails or is slow. The first connection wins. @throws the error of `fallback` */
-export async function dialEither(preferred: () => Promise<Socket>, fallback: () => Promise<Socket>): Promise<Socket> {
+export async function dialWithFallback(
+  preferred: () => Promise<Socket>,
+  fallback: () => Promise<Socket>,
+): Promise<Socket> {
   const first = preferred()
   const early = (await settledWithin(first, HEAD_START_MS)) && (await first.catch(() => undefined))
   if (early) return early

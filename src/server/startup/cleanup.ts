@@ -1,37 +1,40 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { parseTime } from '../../config/units.ts'
-import type { Activity } from '../operations/activity/activity.ts'
-import { Cleanup, type StoredItem } from '../operations/maintenance/cleanup.ts'
-import type { Purge } from '../operations/maintenance/purge.ts'
-import { NO_REPOSITORIES } from '../operations/repositories/repository-operations.ts'
-import type { Mirror } from './assemble-mirror.ts'
+import { parseDuration } from '../../config/units.ts'
+import type { ActivityRecorder } from '../operations/activity/activity.ts'
+import { type CleanupCandidate, UnpinnedItemCleanup } from '../operations/maintenance/cleanup.ts'
+import type { CachePurger } from '../operations/maintenance/purge.ts'
+import { DISABLED_REPOSITORY_OPERATIONS } from '../operations/repositories/repository-operations.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 
 /** How long a cleanup waits for the inventory and usage data to load after startup. */
 const LOAD_MS = 120_000
 
 /** Creates the cleanup of the data directory, or in a fleet of the bucket and all replicas. */
-export function createCleanup(
-  mirror: Mirror,
-  { purge, activity, isImporting }: { purge: Purge; activity: Activity; isImporting: () => boolean },
-): Cleanup {
+export function createCacheCleanup(
+  mirror: AssembledMirror,
+  { purge, activity, isImporting }: { purge: CachePurger; activity: ActivityRecorder; isImporting: () => boolean },
+): UnpinnedItemCleanup {
   const { fleet, usage, pins, git, now, log } = mirror
   const shared = fleet?.sharePurge(purge)
-  return new Cleanup({
+  return new UnpinnedItemCleanup({
     listStored: (signal) => listStored(mirror, signal),
     lastUseOf: (name) => Math.max(usage.of(name).lastUsedAt ?? 0, fleet?.usage.of(name).lastUsedAt ?? 0),
     inBatch: (work) => shared?.inBatch(work) ?? work((scope) => purge.purge(scope, { forget: false })),
-    repositories: git?.operations ?? NO_REPOSITORIES,
+    repositories: git?.operations ?? DISABLED_REPOSITORY_OPERATIONS,
     now: fleet?.now ?? now,
     isImporting,
-    parseTime,
+    parseTime: parseDuration,
     activity,
     pins,
     log,
   })
 }
 
-async function listStored({ inventory, usage, fleet, git }: Mirror, signal: AbortSignal): Promise<StoredItem[]> {
+async function listStored(
+  { inventory, usage, fleet, git }: AssembledMirror,
+  signal: AbortSignal,
+): Promise<CleanupCandidate[]> {
   if (!(await settledWithin(Promise.all([inventory.whenReconciled(signal), usage.whenLoaded]), LOAD_MS))) {
     throw new MirrorError('OVERLOADED', 'the mirror is still reading what it has cached; try again later', {
       limit: 'startup',

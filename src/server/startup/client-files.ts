@@ -6,7 +6,7 @@ import { describeErrno } from '../../base/files/storage-error.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatClientConfiguration } from '../../terraform/protocol/client-configuration.ts'
 import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
-import { MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
+import { MODULE_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
 
 /** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
@@ -15,7 +15,7 @@ const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
  * Writes the configuration of clients on this machine to `clientConfigDir`, if that is set.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function writeClientFiles(config: Config): Promise<void> {
+export async function writeClientConfigFiles(config: Config): Promise<void> {
   const { clientConfigDir: directory } = config
   if (directory === undefined) return
   try {
@@ -31,7 +31,9 @@ export async function writeClientFiles(config: Config): Promise<void> {
 function formatFiles({ listen, origins, git }: Config): Record<string, string> {
   const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
   const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasPrivateCa: false })
-  const inModules = MODULE_DIRECTORIES.map((directory) => `[includeIf "gitdir:**/${directory}/"]\n\tpath = git-rules\n`)
+  const inModules = MODULE_DIRECTORY_GLOBS.map(
+    (directory) => `[includeIf "gitdir:**/${directory}/"]\n\tpath = git-rules\n`,
+  )
   return {
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),
     // Unlike Terraform, git sends loopback requests to a proxy.

@@ -4,76 +4,79 @@ import type { Config } from '../../config/schema.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { AuthGate } from '../access/auth-gate.ts'
-import type { BrowserLogin, Gate, LoginOffer } from '../access/gate.ts'
-import type { Identities } from '../access/identities.ts'
-import type { Issuers } from '../access/issuers.ts'
-import { policiesOf } from '../access/policies.ts'
-import { openLinkKey, SignedLinks } from '../access/signed-links.ts'
-import { Sessions } from '../http/requests/sessions.ts'
+import type { AccessGate, BrowserLogin, LoginDiscovery } from '../access/gate.ts'
+import type { JwtVerifier } from '../access/identities.ts'
+import type { OidcIssuerConnector } from '../access/issuers.ts'
+import { getApplicablePolicies } from '../access/policies.ts'
+import { LinkSigner, loadOrCreateLinkKey } from '../access/signed-links.ts'
+import { SessionCookieSigner } from '../http/requests/sessions.ts'
 import { TrustedProxies } from '../http/requests/trusted-proxies.ts'
-import type { OriginList } from '../mirror/origin-lists.ts'
-import { SINGLE_MIRROR } from '../mirror/single-mirror.ts'
-import type { View } from '../mirror/view.ts'
-import { ObjectionReport } from '../mirror/visibility/objection-report.ts'
+import type { OriginVersionList } from '../mirror/origin-lists.ts'
+import { NO_OP_FLEET } from '../mirror/single-mirror.ts'
+import type { CallerView } from '../mirror/view.ts'
+import { PolicyViolationReporter } from '../mirror/visibility/objection-report.ts'
 import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
-import { VersionHistory } from '../mirror/visibility/version-history.ts'
-import { VersionResearch } from '../mirror/visibility/version-research.ts'
-import type { Kinds } from '../operations/kinds/kind.ts'
+import { VersionDateStore } from '../mirror/visibility/version-history.ts'
+import { VersionProvenanceLookup } from '../mirror/visibility/version-research.ts'
+import type { OperationsByKind } from '../operations/kinds/kind.ts'
 import type { Policy } from '../policy/policy.ts'
-import { showsOrigin } from '../policy/visible-origin.ts'
-import type { Fleet } from './fleet.ts'
-import type { Foundation } from './foundation.ts'
+import { isOriginVisibleUnderPolicies } from '../policy/visible-origin.ts'
+import type { FleetServices } from './fleet.ts'
+import type { MirrorInfrastructure } from './foundation.ts'
 
 /** A view whose filter can also explain why it hides an item. */
-export interface PolicyView extends View {
+export interface CallerPolicyView extends CallerView {
   readonly filter?: PolicyFilter
 }
 
 /** The view of each named policy. The key `undefined` has the view of callers without a named policy. */
-type Views = ReadonlyMap<string | undefined, PolicyView>
+type Views = ReadonlyMap<string | undefined, CallerPolicyView>
 
 /** How callers are identified under one version of the configuration. */
 interface Callers {
-  readonly gate: Gate
-  readonly identities?: Identities | undefined
+  readonly gate: AccessGate
+  readonly identities?: JwtVerifier | undefined
   readonly browserLogin?: BrowserLogin | undefined
   readonly sessionKeys?: readonly string[]
 }
 
 /** Authentication and policies, according to the current configuration. Version dates survive a reload. */
-export class ConfiguredAccess {
+export class AccessControl {
   /** The sessions of the catalog and the manual. The console has its own. */
-  readonly sessions: Sessions
-  readonly #infrastructure: Foundation
-  readonly #fleet: Fleet | undefined
+  readonly sessions: SessionCookieSigner
+  readonly #infrastructure: MirrorInfrastructure
+  readonly #fleet: FleetServices | undefined
   /** For times that one replica writes and another one reads. */
   readonly #sharedNow: () => number
-  readonly #history: VersionHistory
-  readonly #releaseDates: VersionResearch
-  readonly #violations: ObjectionReport
+  readonly #history: VersionDateStore
+  readonly #releaseDates: VersionProvenanceLookup
+  readonly #violations: PolicyViolationReporter
   #views: Views = new Map()
   #proxies = new TrustedProxies([])
-  #login: LoginOffer | undefined
+  #login: LoginDiscovery | undefined
   #callers: Callers | undefined
   #hasMinimumAge = false
   #generation = 0
-  #issuers: Issuers | undefined
+  #issuers: OidcIssuerConnector | undefined
 
   /** Denies everyone until a configuration is applied. */
-  constructor(infrastructure: Foundation, { kinds, fleet }: { kinds: Kinds; fleet: Fleet | undefined }) {
+  constructor(
+    infrastructure: MirrorInfrastructure,
+    { kinds, fleet }: { kinds: OperationsByKind; fleet: FleetServices | undefined },
+  ) {
     const { dataDirectory, sources, metrics, shutdown, log } = infrastructure
     const now = fleet?.now ?? infrastructure.now
-    const sharedHistory = () => (this.#hasMinimumAge && fleet ? fleet : SINGLE_MIRROR).history
+    const sharedHistory = () => (this.#hasMinimumAge && fleet ? fleet : NO_OP_FLEET).history
     this.#infrastructure = infrastructure
     this.#fleet = fleet
     this.#sharedNow = now
-    this.sessions = new Sessions({ keys: () => this.#callers?.sessionKeys ?? [], now })
-    this.#history = new VersionHistory({ records: dataDirectory.records, fleet: sharedHistory, now, log })
-    this.#releaseDates = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
-    this.#violations = new ObjectionReport({ observer: metrics.access, now, log })
+    this.sessions = new SessionCookieSigner({ keys: () => this.#callers?.sessionKeys ?? [], now })
+    this.#history = new VersionDateStore({ records: dataDirectory.records, fleet: sharedHistory, now, log })
+    this.#releaseDates = new VersionProvenanceLookup({ history: this.#history, kinds, sources, shutdown, now })
+    this.#violations = new PolicyViolationReporter({ observer: metrics.access, now, log })
   }
 
-  get gate(): Gate {
+  get gate(): AccessGate {
     return this.#callers?.gate ?? { anonymous: undefined }
   }
 
@@ -81,7 +84,7 @@ export class ConfiguredAccess {
     return this.#proxies
   }
 
-  get identities(): Identities | undefined {
+  get identities(): JwtVerifier | undefined {
     return this.#callers?.identities
   }
 
@@ -89,7 +92,7 @@ export class ConfiguredAccess {
     return this.#callers?.browserLogin
   }
 
-  get login(): LoginOffer | undefined {
+  get login(): LoginDiscovery | undefined {
     return this.#login
   }
 
@@ -104,7 +107,7 @@ export class ConfiguredAccess {
   async prepare(config: Config): Promise<() => void> {
     const { auth, policy, policies } = config
     const views = this.#createViews(config)
-    const viewOf = (name: string | undefined): View => {
+    const viewOf = (name: string | undefined): CallerView => {
       const view = views.get(name)
       if (view === undefined) throw new Error(`there is no policy ${name}`)
       return view
@@ -132,8 +135,8 @@ export class ConfiguredAccess {
    */
   async observeList(
     address: string,
-    list: OriginList,
-    findBefore: () => Promise<OriginList | undefined>,
+    list: OriginVersionList,
+    findBefore: () => Promise<OriginVersionList | undefined>,
   ): Promise<void> {
     if (!this.#hasMinimumAge) return
     await this.#history.observe(address, list, await findBefore())
@@ -176,18 +179,21 @@ export class ConfiguredAccess {
   #createViews(config: Config): Views {
     const generation = ++this.#generation
     const { allowsOrigin, servesPrograms } = this.#infrastructure.view
-    const views = new Map<string | undefined, PolicyView>()
+    const views = new Map<string | undefined, CallerPolicyView>()
     for (const name of [undefined, ...Object.keys(config.policies)]) {
       const view = { id: `${generation}/${name ?? ''}`, allowsOrigin, servesPrograms }
-      const policies = policiesOf(config, name)
+      const policies = getApplicablePolicies(config, name)
       views.set(name, policies.length === 0 ? view : this.#narrow(view, policies))
     }
     return views
   }
 
   /** Restricts a view by the policies. An origin that they deny entirely counts as not configured. */
-  #narrow({ id, allowsOrigin, servesPrograms }: View, policies: readonly Policy[]): PolicyView {
-    const shown = new LRUCache<string, boolean>({ max: 1_000, memoMethod: (host) => showsOrigin(policies, host) })
+  #narrow({ id, allowsOrigin, servesPrograms }: CallerView, policies: readonly Policy[]): CallerPolicyView {
+    const shown = new LRUCache<string, boolean>({
+      max: 1_000,
+      memoMethod: (host) => isOriginVisibleUnderPolicies(policies, host),
+    })
     const { sources } = this.#infrastructure
     const filter = new PolicyFilter(policies, {
       provenance: this.#releaseDates,
@@ -201,7 +207,7 @@ export class ConfiguredAccess {
   async #openAuth(
     auth: AuthConfig,
     config: Config,
-    getPolicyView: (name: string | undefined) => View,
+    getPolicyView: (name: string | undefined) => CallerView,
   ): Promise<Callers> {
     const { now, log } = this.#infrastructure
     const { stateDir, strictAccess: isStrict } = config
@@ -209,8 +215,8 @@ export class ConfiguredAccess {
       auth.identities.length === 0
         ? undefined
         : await (await this.#loadIssuers()).createVerifier(auth.identities, isStrict)
-    const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
-    const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
+    const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await loadOrCreateLinkKey(stateDir)] as const)
+    const links = new LinkSigner({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
     const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
     const gate = new AuthGate({ auth, isStrict, getPolicyView, links, identities, findSession, now, log })
@@ -219,10 +225,16 @@ export class ConfiguredAccess {
   }
 
   /** Only a mirror with OIDC identities loads jose. */
-  async #loadIssuers(): Promise<Issuers> {
+  async #loadIssuers(): Promise<OidcIssuerConnector> {
     const { upstreams, state, now, log } = this.#infrastructure
-    const { Issuers } = await import('../access/issuers.ts')
-    this.#issuers ??= new Issuers({ upstreams, records: state.records, fleet: this.#fleet?.issuerKeys, now, log })
+    const { OidcIssuerConnector } = await import('../access/issuers.ts')
+    this.#issuers ??= new OidcIssuerConnector({
+      upstreams,
+      records: state.records,
+      fleet: this.#fleet?.issuerKeys,
+      now,
+      log,
+    })
     return this.#issuers
   }
 }

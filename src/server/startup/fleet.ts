@@ -1,39 +1,39 @@
 import { hostname } from 'node:os'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { untilAborted } from '../../base/concurrency/until-aborted.ts'
-import { forAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/until-aborted.ts'
+import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { PackageId } from '../cache/item-name.ts'
 import { BucketCleanup, type BucketLimits } from '../fleet/bucket-cleanup.ts'
-import type { FleetParts, SharedKinds } from '../fleet/fleet-parts.ts'
-import { FleetSource } from '../fleet/fleet-source.ts'
-import { FleetStock } from '../fleet/fleet-stock.ts'
-import { IndexCache } from '../fleet/index-cache.ts'
-import { moduleVersions, shareModules } from '../fleet/module-sharing.ts'
-import { ModuleSync } from '../fleet/module-sync.ts'
-import { providerVersions, shareProviders } from '../fleet/provider-sharing.ts'
-import { ReleaseSync } from '../fleet/release-sync.ts'
-import { INDEXED_REPOSITORIES } from '../fleet/repository-sharing.ts'
-import { addAuditLine, shareActivity } from '../fleet/shared-activity.ts'
-import { SharedArchives } from '../fleet/shared-archives.ts'
-import { SharedCopies } from '../fleet/shared-copies.ts'
-import { SharedHistory } from '../fleet/shared-history.ts'
-import { SharedJobs } from '../fleet/shared-jobs.ts'
-import { SharedModules } from '../fleet/shared-modules.ts'
-import { SharedPins } from '../fleet/shared-pins.ts'
-import { SharedPurge } from '../fleet/shared-purge.ts'
-import { SharedRefresh } from '../fleet/shared-refresh.ts'
-import { SharedReleases } from '../fleet/shared-releases.ts'
-import type { FleetSourceParts } from '../fleet/shared-tags.ts'
-import { SharedTrust } from '../fleet/shared-trust.ts'
-import { SharedUsage } from '../fleet/shared-usage.ts'
-import { shareWanted } from '../fleet/shared-wanted.ts'
-import { BucketRemoval } from '../in-house/bucket-removal.ts'
-import type { Releases } from '../mirror/providers/releases.ts'
-import type { Purge } from '../operations/maintenance/purge.ts'
-import type { Refresh } from '../operations/maintenance/refresh.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import type { Foundation } from './foundation.ts'
-import { shareIssuerKeys } from './shared-issuer-keys.ts'
+import type { FleetItemKinds, FleetParts } from '../fleet/fleet-parts.ts'
+import { FleetRepositorySource } from '../fleet/fleet-source.ts'
+import { FleetInventory } from '../fleet/fleet-stock.ts'
+import { BucketIndexCache } from '../fleet/index-cache.ts'
+import { createFleetModuleKind, createSharedModuleVersionLists } from '../fleet/module-sharing.ts'
+import { ModuleBucketSync } from '../fleet/module-sync.ts'
+import { createFleetProviderKind, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
+import { ReleaseBucketSync } from '../fleet/release-sync.ts'
+import { REPOSITORY_RECORD_KIND } from '../fleet/repository-sharing.ts'
+import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
+import { ArchiveReplicator } from '../fleet/shared-archives.ts'
+import { BucketCacheRemover } from '../fleet/shared-copies.ts'
+import { SharedVersionHistory } from '../fleet/shared-history.ts'
+import { FleetJobScheduler } from '../fleet/shared-jobs.ts'
+import { FleetModuleFetcher } from '../fleet/shared-modules.ts'
+import { SharedPinStore } from '../fleet/shared-pins.ts'
+import { FleetPurger } from '../fleet/shared-purge.ts'
+import { FleetRefresher } from '../fleet/shared-refresh.ts'
+import { FleetReleaseLookup } from '../fleet/shared-releases.ts'
+import type { FleetRepositorySourceParts } from '../fleet/shared-tags.ts'
+import { SharedProviderTrust } from '../fleet/shared-trust.ts'
+import { SharedUsageTracker } from '../fleet/shared-usage.ts'
+import { createSharedWantedStore } from '../fleet/shared-wanted.ts'
+import { BucketReleaseRemover } from '../in-house/bucket-removal.ts'
+import type { ReleaseCache } from '../mirror/providers/releases.ts'
+import type { CachePurger } from '../operations/maintenance/purge.ts'
+import type { OriginRefresher } from '../operations/maintenance/refresh.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { MirrorInfrastructure } from './foundation.ts'
+import { createSharedIssuerKeyStore } from './shared-issuer-keys.ts'
 
 /** How long a stopping replica tries to report its latest usage. */
 const LAST_REPORT_MS = 2_000
@@ -42,10 +42,14 @@ const RENEW_LISTS_MS = 3_600_000
 const LIST_VERSIONS = 'list the versions in the bucket'
 
 /** Everything that the use cases get from the other replicas. */
-export type Fleet = ReturnType<typeof createFleet>
+export type FleetServices = ReturnType<typeof createFleetServices>
 
 /** Puts the shared parts together. `releases` is not called before the use cases are complete. */
-export function createFleet(store: SharedStore, infrastructure: Foundation, releases: () => Releases) {
+export function createFleetServices(
+  store: FleetStore,
+  infrastructure: MirrorInfrastructure,
+  releases: () => ReleaseCache,
+) {
   const { config, dataDirectory, blobs, holds, pins, removal, providerStore, moduleStore } = infrastructure
   const { sources, clientWork, metrics, shutdown, log } = infrastructure
   const releaseBlob = (digest: string): void =>
@@ -53,7 +57,7 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
   const cacheList = (item: ItemAddress): Promise<void> =>
     item.kind === 'provider' ? versions.provider.cacheList(item.address) : versions.module.cacheList(item.address)
   const cacheVersionList = (item: ItemAddress): void => store.waits.runInBackground(LIST_VERSIONS, cacheList(item))
-  const sharedPins = new SharedPins(store, pins)
+  const sharedPins = new SharedPinStore(store, pins)
   const parts: FleetParts = {
     store,
     sources,
@@ -71,24 +75,24 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
     shutdown,
     log,
   }
-  const versions = { provider: providerVersions(parts), module: moduleVersions(parts) }
+  const versions = { provider: createSharedProviderVersionLists(parts), module: createSharedModuleVersionLists(parts) }
   const resumeUpload = (id: PackageId): void => archives.resume(id)
   const providerParts = {
     ...parts,
     resumeUpload,
     providerStore,
     releases,
-    trust: new SharedTrust(store, providerStore),
+    trust: new SharedProviderTrust(store, providerStore),
   }
-  const releaseSync = new ReleaseSync(providerParts)
-  const moduleSync = new ModuleSync({ ...parts, moduleStore })
-  const archives: SharedArchives = new SharedArchives(providerParts, releaseSync)
-  const kinds: SharedKinds = {
-    provider: shareProviders(releaseSync, { ...providerParts, archives }),
-    module: shareModules(moduleSync, parts),
+  const releaseSync = new ReleaseBucketSync(providerParts)
+  const moduleSync = new ModuleBucketSync({ ...parts, moduleStore })
+  const archives: ArchiveReplicator = new ArchiveReplicator(providerParts, releaseSync)
+  const kinds: FleetItemKinds = {
+    provider: createFleetProviderKind(releaseSync, { ...providerParts, archives }),
+    module: createFleetModuleKind(moduleSync, parts),
   }
-  const usage = new SharedUsage(store, infrastructure.usage)
-  const indexCache = new IndexCache(parts, { ...kinds, repository: INDEXED_REPOSITORIES }, usage)
+  const usage = new SharedUsageTracker(store, infrastructure.usage)
+  const indexCache = new BucketIndexCache(parts, { ...kinds, repository: REPOSITORY_RECORD_KIND }, usage)
   const limits = findLimits(infrastructure)
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
@@ -97,39 +101,39 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
     /** The name of this replica: that of its pod or machine. */
     replica,
     store,
-    releases: new SharedReleases(providerParts, releaseSync),
+    releases: new FleetReleaseLookup(providerParts, releaseSync),
     archives,
     providerVersions: versions.provider,
-    modules: new SharedModules(parts, moduleSync),
+    modules: new FleetModuleFetcher(parts, moduleSync),
     moduleVersions: versions.module,
-    history: new SharedHistory(parts),
-    issuerKeys: shareIssuerKeys(store),
+    history: new SharedVersionHistory(parts),
+    issuerKeys: createSharedIssuerKeyStore(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),
-    shareActivity: (recordsCallers: boolean) => shareActivity(store, recordsCallers),
-    wanted: shareWanted(store),
+    shareActivity: (recordsCallers: boolean) => createSharedActivityStore(store, recordsCallers),
+    wanted: createSharedWantedStore(store),
     /** The clock of the bucket. */
     now: () => store.bucket.now(),
     pins: sharedPins,
     usage,
-    inventory: new FleetStock({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
-    jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
-    copies: new SharedCopies(operatorParts),
-    shareRepositories: (local: Omit<FleetSourceParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
-      new FleetSource({ ...local, store, records: dataDirectory.records, pins, shutdown }),
-    sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
-    shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
-    publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),
+    inventory: new FleetInventory({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
+    jobs: new FleetJobScheduler(store, { clientWork, observer: metrics.jobs, log }),
+    copies: new BucketCacheRemover(operatorParts),
+    shareRepositories: (local: Omit<FleetRepositorySourceParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
+      new FleetRepositorySource({ ...local, store, records: dataDirectory.records, pins, shutdown }),
+    sharePurge: (local: Pick<CachePurger, 'purge'>) => new FleetPurger(operatorParts, local),
+    shareRefresh: (local: Pick<OriginRefresher, 'refresh'>) => new FleetRefresher(operatorParts, local),
+    publish: (id: ItemVersion) => dispatchByItemKind(kinds, id).publish(id),
     exchange: (id: ItemVersion) =>
-      store.waits.retryUntilOutageTimeout(() => forAddress(kinds, id).exchange(id.version)),
-    isPurged: (id: ItemVersion) => forAddress(kinds, id).isPurged(id),
+      store.waits.retryUntilOutageTimeout(() => dispatchByItemKind(kinds, id).exchange(id.version)),
+    isPurged: (id: ItemVersion) => dispatchByItemKind(kinds, id).isPurged(id),
     async maintain(signal: AbortSignal) {
       await store.signAgain(signal)
-      await untilAborted(cleanup.run(), signal)
-      const files = await untilAborted(new BucketRemoval(store).deleteOrphans(), signal)
+      await awaitUnlessAborted(cleanup.run(), signal)
+      const files = await awaitUnlessAborted(new BucketReleaseRemover(store).deleteOrphans(), signal)
       if (files > 0) log.info({ files }, 'deleted published files without a version from the bucket')
     },
-    audit: (line: object) => addAuditLine(store, { ...line, replica }),
+    audit: (line: object) => copyAuditLineToBucket(store, { ...line, replica }),
     /** From now on, follows what operators do at the other replicas. */
     follow() {
       store.repeat('read changes from the bucket', store.timing.syncEvery, () => store.changes.poll())
@@ -152,7 +156,7 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
   }
 }
 
-function findLimits({ config: { shared, mode }, log }: Foundation): BucketLimits | undefined {
+function findLimits({ config: { shared, mode }, log }: MirrorInfrastructure): BucketLimits | undefined {
   if (shared?.maxSize === undefined && shared?.maxAge === undefined) return undefined
   if (mode !== 'sealed') return shared
   log.warn('a sealed replica ignores shared.maxSize and shared.maxAge, because it could not fetch an item again')

@@ -1,30 +1,39 @@
 import { randomUUID } from 'node:crypto'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
-import { findProgramAt, PROGRAMS, type Program, type ProgramName } from '../../terraform/protocol/programs.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
+import {
+  findProgramByHost,
+  MIRRORED_PROGRAMS,
+  type MirroredProgram,
+  type ProgramName,
+} from '../../terraform/protocol/programs.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
-import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
-import { InHouseOrigins } from '../in-house/origins.ts'
+import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
+import { InHouseOriginSet } from '../in-house/origins.ts'
 import { Metrics } from '../metrics/metrics.ts'
-import { ClientWork } from '../mirror/client-work.ts'
-import type { View } from '../mirror/view.ts'
-import { OriginStates } from '../upstream/origin-states.ts'
-import { findOriginConfig, moduleLimits, OriginUpstreams } from './origin-upstreams.ts'
+import { ClientFetchTracker } from '../mirror/client-work.ts'
+import type { CallerView } from '../mirror/view.ts'
+import { OriginHealthTracker } from '../upstream/origin-states.ts'
+import { findOriginConfig, getModuleSizeLimits, OriginUpstreamPool } from './origin-upstreams.ts'
 import type { ServerOptions } from './server-options.ts'
-import { openCache, openStorage } from './storage.ts'
+import { openItemCache, openLocalStorage } from './storage.ts'
 
 /** What all use cases are built on: storage, the cache, and the connections to origins and to a fleet's bucket. */
-export type Foundation = Awaited<ReturnType<typeof openFoundation>>
+export type MirrorInfrastructure = Awaited<ReturnType<typeof openMirrorInfrastructure>>
 
 /** `opened` closes the result. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED` */
-export async function openFoundation(options: ServerOptions, shutdown: AbortSignal, opened: AsyncDisposableStack) {
+export async function openMirrorInfrastructure(
+  options: ServerOptions,
+  shutdown: AbortSignal,
+  opened: AsyncDisposableStack,
+) {
   const { config, version, now = Date.now, log } = options
   let originKeys = Object.keys(config.origins)
-  const keyOf = (hostname: string): string | undefined => findOriginKey(originKeys, hostname)
-  const view: View = {
+  const keyOf = (hostname: string): string | undefined => matchConfiguredOrigin(originKeys, hostname)
+  const view: CallerView = {
     id: 'everything',
-    allowsOrigin: (hostname) => keyOf(hostname) !== undefined && !findProgramAt(hostname),
+    allowsOrigin: (hostname) => keyOf(hostname) !== undefined && !findProgramByHost(hostname),
     servesPrograms: () => config.programs !== undefined,
   }
   let programKeys = await readAllProgramKeys(config)
@@ -32,18 +41,18 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   metrics.instance.setInfo({ version, sealed: config.mode === 'sealed' })
   const common = { config, version, metrics, shutdown, now, log }
 
-  const storage = await openStorage({ ...options, ...common }, opened)
+  const storage = await openLocalStorage({ ...options, ...common }, opened)
   const { dataDirectory, state, workspaces } = storage
-  const cache = await openCache({ ...common, ...storage }, opened)
+  const cache = await openItemCache({ ...common, ...storage }, opened)
   const { blobs } = cache
   // Only a fleet loads the AWS SDK.
   const sharedStore = opened.use(
     config.shared &&
-      (await (await import('./shared-store.ts')).openSharedStore(config.shared, { ...common, state, blobs })),
+      (await (await import('./shared-store.ts')).openFleetStore(config.shared, { ...common, state, blobs })),
   )
 
   const getSigningKeyStatus = (hostname: string) => inHouse.find(hostname)?.keys.describe()
-  const origins: OriginStates = new OriginStates({
+  const origins: OriginHealthTracker = new OriginHealthTracker({
     origins: config.origins,
     findOriginKey: keyOf,
     getSigningKeyStatus,
@@ -55,8 +64,13 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   const upstreams =
     config.mode === 'sealed'
       ? undefined
-      : opened.use(await OriginUpstreams.create({ ...forOrigins, ...connections, memory: dataDirectory.metadata }))
-  const inHouse = new InHouseOrigins({ ...forOrigins, records: state.records, limitsOf: moduleLimits, sharedStore })
+      : opened.use(await OriginUpstreamPool.create({ ...forOrigins, ...connections, memory: dataDirectory.metadata }))
+  const inHouse = new InHouseOriginSet({
+    ...forOrigins,
+    records: state.records,
+    limitsOf: getModuleSizeLimits,
+    sharedStore,
+  })
 
   return {
     ...common,
@@ -72,10 +86,10 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
     sources: createSources(config, { upstreams, inHouse, hasBucket: sharedStore !== undefined }),
     /** All configured origins, as operators see them: policies do not apply to operators. */
     view,
-    programKeys: ({ name }: Program) => programKeys[name],
+    programKeys: ({ name }: MirroredProgram) => programKeys[name],
     /** The name of this mirror in the hop header. */
     instanceId,
-    clientWork: new ClientWork(),
+    clientWork: new ClientFetchTracker(),
     staleAfterMs: options.staleAfterMs,
     /** Reads the files that the origins of a configuration name, and returns the function that applies it. */
     async prepareOrigins(next: Config): Promise<() => void> {
@@ -93,7 +107,8 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
 }
 
 async function readAllProgramKeys({ programs }: Config): Promise<Record<ProgramName, SigningKey>> {
-  const read = (name: ProgramName) => readProgramKeys(PROGRAMS[name], programs?.[name]?.keys, `programs.${name}.keys`)
+  const read = (name: ProgramName) =>
+    readProgramSigningKeys(MIRRORED_PROGRAMS[name], programs?.[name]?.keys, `programs.${name}.keys`)
   return { terraform: await read('terraform'), tofu: await read('tofu'), terragrunt: await read('terragrunt') }
 }
 
@@ -106,7 +121,7 @@ function createSources(
     upstreams,
     inHouse,
     hasBucket,
-  }: { upstreams: OriginUpstreams | undefined; inHouse: InHouseOrigins; hasBucket: boolean },
+  }: { upstreams: OriginUpstreamPool | undefined; inHouse: InHouseOriginSet; hasBucket: boolean },
 ) {
   const upstreamsOf = (host: string) => (inHouse.has(host) ? undefined : upstreams)
   const isSealed = (host: string): boolean => (inHouse.find(host) ?? upstreamsOf(host)) === undefined

@@ -1,9 +1,9 @@
 import { readFile } from 'node:fs/promises'
 import type { RequestOptions } from 'node:https'
-import { sendHttp } from '../../base/net/http-transport.ts'
-import { localAddress } from '../../config/address-kinds.ts'
-import type { AdminAddress } from '../../config/admin-schema.ts'
-import { readOwnCa } from '../../config/ca-files.ts'
+import { sendHttpRequest } from '../../base/net/http-transport.ts'
+import { toLocalConnectAddress } from '../../config/address-kinds.ts'
+import type { AdminListenAddress } from '../../config/admin-schema.ts'
+import { readMirrorPrivateCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 
 const TIMEOUT_MS = 3000
@@ -14,10 +14,13 @@ const TIMEOUT_MS = 3000
  */
 export async function findHealthProblem(config: Config): Promise<string | undefined> {
   const { host, port } = config.listen
-  const address = localAddress(host)
+  const address = toLocalConnectAddress(host)
   try {
-    const listener = await locateOwnListener(config, { host, port })
-    const response = await sendHttp({ ...listener, path: '/healthz' }, { signal: AbortSignal.timeout(TIMEOUT_MS) })
+    const listener = await getLocalListenerRequestOptions(config, { host, port })
+    const response = await sendHttpRequest(
+      { ...listener, path: '/healthz' },
+      { signal: AbortSignal.timeout(TIMEOUT_MS) },
+    )
     const { statusCode: status } = response.destroy()
     return status === 200 ? undefined : `${address} port ${port} returned status ${status}`
   } catch (error) {
@@ -35,12 +38,15 @@ export async function findHealthProblem(config: Config): Promise<string | undefi
  * The options for a request to a listener of this configuration. The server must present our own certificate, or one
  * from our own CA, for any name. Rejects if the certificate file cannot be read.
  */
-export async function locateOwnListener(config: Config, address: AdminAddress): Promise<RequestOptions> {
+export async function getLocalListenerRequestOptions(
+  config: Config,
+  address: AdminListenAddress,
+): Promise<RequestOptions> {
   if ('socket' in address) return { socketPath: address.socket }
   const { tls } = config.listen
-  const target = { host: localAddress(address.host), port: address.port }
+  const target = { host: toLocalConnectAddress(address.host), port: address.port }
   if (tls === 'off') return target
-  const ca = await ('certFile' in tls ? readFile(tls.certFile) : readOwnCa(config))
+  const ca = await ('certFile' in tls ? readFile(tls.certFile) : readMirrorPrivateCa(config))
   const isOurs = { ca, allowPartialTrustChain: true, checkServerIdentity: () => undefined }
   return { ...target, ...isOurs, protocol: 'https:', servername: 'localhost', minVersion: 'TLSv1.3' }
 }

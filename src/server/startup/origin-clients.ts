@@ -1,47 +1,47 @@
-import { readCaFiles } from '../../config/ca-files.ts'
+import { readConfiguredCaFiles } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { createOriginClient, type OriginClientOptions } from '../upstream/origin-client.ts'
-import { ParentClient } from '../upstream/parent/parent-client.ts'
-import { TokenFile } from '../upstream/parent/token-file.ts'
+import { ParentMirrorClient } from '../upstream/parent/parent-client.ts'
+import { RotatingTokenFile } from '../upstream/parent/token-file.ts'
 import {
-  type CaFiles,
-  type ConnectionParts,
-  type ConnectionSettings,
-  originClientOptions,
+  buildOriginClientOptions,
+  type CaFileContents,
+  type OriginConnectionParts,
+  type OriginConnectionSettings,
 } from './origin-connections.ts'
 
 /** How long downloads may use the connections of a configuration that was replaced. */
 const RETIRE_MS = 6 * 3_600_000
 
 /** Owns the HTTP clients of origins. In a sidecar, all origins get the parent's client. */
-export class OriginClients implements AsyncDisposable {
-  readonly #parts: ConnectionParts
-  readonly #parentToken: TokenFile | undefined
+export class OriginClientPool implements AsyncDisposable {
+  readonly #parts: OriginConnectionParts
+  readonly #parentToken: RotatingTokenFile | undefined
   readonly #open = new Set<OriginClient>()
-  #pem: CaFiles
-  #parent: ParentClient | undefined
+  #pem: CaFileContents
+  #parent: ParentMirrorClient | undefined
 
-  private constructor(parts: ConnectionParts, pem: CaFiles, parentToken: TokenFile | undefined) {
+  private constructor(parts: OriginConnectionParts, pem: CaFileContents, parentToken: RotatingTokenFile | undefined) {
     this.#parts = parts
     this.#pem = pem
     this.#parentToken = parentToken
   }
 
   /** @throws MirrorError `CONFIGURATION` if a CA file or the token file cannot be used */
-  static async create(parts: ConnectionParts): Promise<OriginClients> {
+  static async create(parts: OriginConnectionParts): Promise<OriginClientPool> {
     const tokenFile = parts.config.parent?.tokenFile
-    const token = tokenFile === undefined ? undefined : await TokenFile.open(tokenFile, parts.log)
-    return new OriginClients(parts, await readCaFiles(parts.config), token)
+    const token = tokenFile === undefined ? undefined : await RotatingTokenFile.open(tokenFile, parts.log)
+    return new OriginClientPool(parts, await readConfiguredCaFiles(parts.config), token)
   }
 
-  get pem(): CaFiles {
+  get pem(): CaFileContents {
     return this.#pem
   }
 
   /** New clients trust `pem`. The current clients stay open for their running downloads. */
-  retire(pem: CaFiles): void {
+  retire(pem: CaFileContents): void {
     const retired = [...this.#open]
     setTimeout(() => void Promise.all(retired.map((client) => this.release(client))), RETIRE_MS).unref()
     this.#pem = pem
@@ -49,7 +49,7 @@ export class OriginClients implements AsyncDisposable {
   }
 
   /** The rules for an origin, a git host or a release site. */
-  optionsFor(hostname: Hostname, settings: ConnectionSettings): OriginClientOptions {
+  optionsFor(hostname: Hostname, settings: OriginConnectionSettings): OriginClientOptions {
     const { parent } = this.#parts.config
     return parent ? this.#parentOptions(parent) : this.#options(hostname, settings)
   }
@@ -60,11 +60,11 @@ export class OriginClients implements AsyncDisposable {
   }
 
   /** A reload may replace the result. */
-  parent(): ParentClient {
+  parent(): ParentMirrorClient {
     const { parent } = this.#parts.config
     if (parent === undefined) throw new Error('this mirror has no parent')
     this.#parent ??= this.#track(
-      new ParentClient(parent.url, createOriginClient(this.#parentOptions(parent)), this.#parentToken),
+      new ParentMirrorClient(parent.url, createOriginClient(this.#parentOptions(parent)), this.#parentToken),
     )
     return this.#parent
   }
@@ -72,7 +72,7 @@ export class OriginClients implements AsyncDisposable {
   /** Runs `work` with a guarded client for a host that is not a registry. `ca` are more PEM texts to trust. */
   async withClient<T>(
     hostname: Hostname,
-    { ca, ...settings }: ConnectionSettings & { readonly ca: readonly string[] },
+    { ca, ...settings }: OriginConnectionSettings & { readonly ca: readonly string[] },
     work: (client: OriginClient) => Promise<T>,
   ): Promise<T> {
     const options = this.#options(hostname, settings)
@@ -94,8 +94,8 @@ export class OriginClients implements AsyncDisposable {
     return client
   }
 
-  #options(hostname: Hostname, settings: ConnectionSettings): OriginClientOptions {
-    return originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
+  #options(hostname: Hostname, settings: OriginConnectionSettings): OriginClientOptions {
+    return buildOriginClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
   }
 
   /** No link or redirect can lead to another host. */

@@ -3,15 +3,15 @@ import type { ProxySettings } from '../../base/net/proxy.ts'
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { GitCredentials } from '../upstream/git/git-credentials.ts'
-import type { UpstreamObserver } from '../upstream/observer.ts'
+import type { UpstreamMetricsObserver } from '../upstream/observer.ts'
 import type { OriginClientOptions } from '../upstream/origin-client.ts'
 
 /** Always the same version: some registries vary their responses by it. */
 const TERRAFORM_VERSION = '1.11.4'
 
-export interface ConnectionParts {
+export interface OriginConnectionParts {
   readonly config: Config
-  readonly observer: UpstreamObserver
+  readonly observer: UpstreamMetricsObserver
   readonly instanceId: string
   /** Applies without `upstream.userAgent`. */
   readonly userAgent: string
@@ -20,19 +20,19 @@ export interface ConnectionParts {
 }
 
 /** The settings of one origin that affect its connections. */
-export type ConnectionSettings = Pick<
+export type OriginConnectionSettings = Pick<
   OriginConfig,
   'token' | 'address' | 'allowedHosts' | 'allowHttp' | 'allowPrivateAddresses' | 'caFile'
 >
 
 /** The contents of the configured CA files, by path. */
-export type CaFiles = ReadonlyMap<string, string>
+export type CaFileContents = ReadonlyMap<string, string>
 
 /** Translates the configuration into the limits, proxy, trust and credentials of the client for one origin. */
-export function originClientOptions(
+export function buildOriginClientOptions(
   hostname: Hostname,
-  settings: ConnectionSettings,
-  { config, pem, observer, instanceId, userAgent, now, log }: ConnectionParts & { readonly pem: CaFiles },
+  settings: OriginConnectionSettings,
+  { config, pem, observer, instanceId, userAgent, now, log }: OriginConnectionParts & { readonly pem: CaFileContents },
 ): OriginClientOptions {
   const { upstream } = config
   const proxy = proxySettings(upstream)
@@ -63,11 +63,14 @@ export function originClientOptions(
 }
 
 /** The credentials of an HTTP client, plus the ssh files that only git uses. */
-export function gitCredentials({ hosts }: OriginClientOptions, config: Config): ReadonlyMap<string, GitCredentials> {
+export function buildGitCredentials(
+  { hosts }: OriginClientOptions,
+  config: Config,
+): ReadonlyMap<string, GitCredentials> {
   return new Map([...hosts].map(([host, known]) => [host, { ...known, ...sshFiles(config.hosts[host]) }]))
 }
 
-function hostCredentials({ hosts }: Config, pem: CaFiles): OriginClientOptions['hosts'] {
+function hostCredentials({ hosts }: Config, pem: CaFileContents): OriginClientOptions['hosts'] {
   return new Map(
     Object.entries(hosts).map(([host, { token, basic, caFile }]) => {
       const ca = caFile === undefined ? undefined : pem.get(caFile)

@@ -1,32 +1,32 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../base/errors.ts'
-import { readCaFiles } from '../../config/ca-files.ts'
-import { originAt, programAt } from '../../config/parent-settings.ts'
+import { readConfiguredCaFiles } from '../../config/ca-files.ts'
+import { getOriginSettingsViaParent, getProgramSettingsViaParent } from '../../config/parent-settings.ts'
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
-import { findProgramAt, type Program } from '../../terraform/protocol/programs.ts'
+import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
+import { findProgramByHost, type MirroredProgram } from '../../terraform/protocol/programs.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
-import { Discovery } from '../upstream/discovery.ts'
-import type { DiscoveryStore } from '../upstream/discovery-memory.ts'
-import { findLogin } from '../upstream/git/git-login.ts'
-import type { GitRepositories } from '../upstream/git/git-repositories.ts'
+import { ServiceDiscoveryClient } from '../upstream/discovery.ts'
+import type { DiscoveryDocumentStore } from '../upstream/discovery-memory.ts'
+import { findGitHostLogin } from '../upstream/git/git-login.ts'
+import type { GitFetcher } from '../upstream/git/git-repositories.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
-import { ModuleSources } from '../upstream/module-source/module-sources.ts'
-import { createOriginRepositories } from '../upstream/module-source/origin-repositories.ts'
-import type { Workspaces } from '../upstream/module-source/workspace.ts'
-import type { ModuleLimits, ModuleUpstream } from '../upstream/module-upstream.ts'
+import { ModuleSourceFetcher } from '../upstream/module-source/module-sources.ts'
+import { createOriginGitFetcher } from '../upstream/module-source/origin-repositories.ts'
+import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
+import type { ModuleSizeLimits, ModuleUpstream } from '../upstream/module-upstream.ts'
 import { NetworkMirrorUpstream } from '../upstream/network-mirror/network-mirror-upstream.ts'
 import type { OriginClientOptions } from '../upstream/origin-client.ts'
-import type { OriginStates } from '../upstream/origin-states.ts'
+import type { OriginHealthTracker } from '../upstream/origin-states.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { RegistryModuleUpstream } from '../upstream/registry/registry-module-upstream.ts'
-import { RegistryUpstream } from '../upstream/registry/registry-upstream.ts'
+import { RegistryProviderUpstream } from '../upstream/registry/registry-upstream.ts'
 import { ReleaseSiteUpstream } from '../upstream/release-site/release-site-upstream.ts'
-import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
-import { OriginClients } from './origin-clients.ts'
-import { type ConnectionParts, gitCredentials } from './origin-connections.ts'
+import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/watched-upstream.ts'
+import { OriginClientPool } from './origin-clients.ts'
+import { buildGitCredentials, type OriginConnectionParts } from './origin-connections.ts'
 
 /** How long a request waits for a new discovery document before it uses the expired one. */
 const DISCOVERY_GRACE_MS = 1_500
@@ -39,19 +39,19 @@ const MAX_MODULE_FILES = 50_000
 
 /** The configuration of an origin: its own entry, else that of the longest pattern that it matches. */
 export function findOriginConfig(origins: Config['origins'], hostname: Hostname): OriginConfig | undefined {
-  const key = findOriginKey(Object.keys(origins), hostname)
+  const key = matchConfiguredOrigin(Object.keys(origins), hostname)
   return key === undefined ? undefined : origins[key]
 }
 
-export function moduleLimits({ archives: { maxArchiveSize: bytes } }: Config): ModuleLimits {
+export function getModuleSizeLimits({ archives: { maxArchiveSize: bytes } }: Config): ModuleSizeLimits {
   return { downloadBytes: bytes, unpackedBytes: bytes, files: MAX_MODULE_FILES }
 }
 
-export interface OriginUpstreamsParts extends ConnectionParts {
-  readonly memory: DiscoveryStore
-  readonly workspaces: Workspaces
+export interface OriginUpstreamPoolParts extends OriginConnectionParts {
+  readonly memory: DiscoveryDocumentStore
+  readonly workspaces: TempWorkspaceFactory
   /** Records the health of each origin. */
-  readonly states: OriginStates
+  readonly states: OriginHealthTracker
 }
 
 interface Origin {
@@ -61,23 +61,23 @@ interface Origin {
 }
 
 /** The upstreams of all configured origins. Each is created at first use, with its own connections and rules. */
-export class OriginUpstreams implements AsyncDisposable {
-  readonly #parts: OriginUpstreamsParts
-  readonly clients: OriginClients
+export class OriginUpstreamPool implements AsyncDisposable {
+  readonly #parts: OriginUpstreamPoolParts
+  readonly clients: OriginClientPool
   /** Origins that the configuration names. Hosts that clients invent never evict them. */
   readonly #named = new Map<string, Origin>()
-  readonly #sites = new Map<Program, ProviderUpstream>()
+  readonly #sites = new Map<MirroredProgram, ProviderUpstream>()
   #matched = this.#createMatched()
-  readonly #repositories = new Map<string, GitRepositories>()
+  readonly #repositories = new Map<string, GitFetcher>()
 
-  private constructor(parts: OriginUpstreamsParts, clients: OriginClients) {
+  private constructor(parts: OriginUpstreamPoolParts, clients: OriginClientPool) {
     this.#parts = parts
     this.clients = clients
   }
 
   /** Reads the CA files and the token file that the configuration names. @throws MirrorError `CONFIGURATION` */
-  static async create(parts: OriginUpstreamsParts): Promise<OriginUpstreams> {
-    return new OriginUpstreams(parts, await OriginClients.create(parts))
+  static async create(parts: OriginUpstreamPoolParts): Promise<OriginUpstreamPool> {
+    return new OriginUpstreamPool(parts, await OriginClientPool.create(parts))
   }
 
   /**
@@ -86,7 +86,7 @@ export class OriginUpstreams implements AsyncDisposable {
    * @throws MirrorError `CONFIGURATION`
    */
   async prepare(next: Config): Promise<() => void> {
-    const pem = await readCaFiles(next)
+    const pem = await readConfiguredCaFiles(next)
     const connections = ({ origins, programs, hosts, git, upstream, freshness, archives }: Config) => [
       origins,
       programs,
@@ -116,7 +116,7 @@ export class OriginUpstreams implements AsyncDisposable {
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`
    */
   providersFor(hostname: Hostname): ProviderUpstream {
-    const program = this.#parts.config.programs && findProgramAt(hostname)
+    const program = this.#parts.config.programs && findProgramByHost(hostname)
     return program ? this.#releaseSite(program) : this.#origin(hostname).upstream
   }
 
@@ -138,8 +138,8 @@ export class OriginUpstreams implements AsyncDisposable {
     const { config, memory, states, now, log } = this.#parts
     const options = this.clients.optionsFor(hostname, settings)
     const client = this.clients.open(options)
-    const { networkMirror, services } = config.parent ? originAt(config.parent, hostname) : settings
-    const discovery = new Discovery({
+    const { networkMirror, services } = config.parent ? getOriginSettingsViaParent(config.parent, hostname) : settings
+    const discovery = new ServiceDiscoveryClient({
       hostname,
       client,
       overrides: services,
@@ -151,33 +151,37 @@ export class OriginUpstreams implements AsyncDisposable {
     })
     const upstream =
       networkMirror === undefined
-        ? new RegistryUpstream({ hostname, client, discovery, maxArchiveBytes: config.archives.maxArchiveSize })
+        ? new RegistryProviderUpstream({ hostname, client, discovery, maxArchiveBytes: config.archives.maxArchiveSize })
         : this.#networkMirror(new URL(networkMirror), client)
     const modules =
       networkMirror === undefined || services['modules.v1'] !== undefined
         ? new RegistryModuleUpstream({ client, discovery, sources: this.#sources(options, client) })
         : noModules(hostname, networkMirror)
     const watch = states.getRecorder(hostname)
-    const origin = { upstream: watchProviders(upstream, watch), modules: watchModules(modules, watch), client }
+    const origin = {
+      upstream: trackProviderUpstreamHealth(upstream, watch),
+      modules: trackModuleUpstreamHealth(modules, watch),
+      client,
+    }
     const cache = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
     cache.set(hostname, origin)
     return origin
   }
 
-  #releaseSite(program: Program): ProviderUpstream {
+  #releaseSite(program: MirroredProgram): ProviderUpstream {
     const known = this.#sites.get(program)
     if (known !== undefined) return known
     const { programs, archives, parent } = this.#parts.config
     const { url, ...settings } = {
       allowPrivateAddresses: false,
       ...programs?.[program.name],
-      ...(parent && programAt(parent, program)),
+      ...(parent && getProgramSettingsViaParent(parent, program)),
     }
     const { host } = new URL(url ?? `https://${program.site}`)
     const options = this.clients.optionsFor(host as Hostname, { ...settings, allowHttp: false })
     // The vendors' files are public, and a token for private repositories at github.com could only be rejected.
     const client = this.clients.open(url === undefined ? { ...options, hosts: new Map() } : options)
-    const gitLogin = findLogin(host, options.hosts.get(host) ?? options.hosts.get(`${host}:443`))
+    const gitLogin = findGitHostLogin(host, options.hosts.get(host) ?? options.hosts.get(`${host}:443`))
     const site = new ReleaseSiteUpstream({ program, url, client, gitLogin, maxArchiveBytes: archives.maxArchiveSize })
     this.#sites.set(program, site)
     return site
@@ -200,15 +204,19 @@ export class OriginUpstreams implements AsyncDisposable {
     })
   }
 
-  #sources(options: OriginClientOptions, client: OriginClient): ModuleSources {
+  #sources(options: OriginClientOptions, client: OriginClient): ModuleSourceFetcher {
     const { config, workspaces } = this.#parts
-    const limits = moduleLimits(config)
-    const git = createOriginRepositories(options, { credentials: gitCredentials(options, config), workspaces, limits })
-    return new ModuleSources({ client, git, workspaces, limits })
+    const limits = getModuleSizeLimits(config)
+    const git = createOriginGitFetcher(options, {
+      credentials: buildGitCredentials(options, config),
+      workspaces,
+      limits,
+    })
+    return new ModuleSourceFetcher({ client, git, workspaces, limits })
   }
 
   /** The git client for a host in the `git` section. It connects only to this host, or to its `url`. */
-  getGitFetcher(host: string): GitRepositories {
+  getGitFetcher(host: string): GitFetcher {
     const known = this.#repositories.get(host)
     if (known !== undefined) return known
     const { config, workspaces } = this.#parts
@@ -217,13 +225,17 @@ export class OriginUpstreams implements AsyncDisposable {
     const url = new URL(settings.url ?? `https://${host}/`)
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
     const options = this.clients.optionsFor(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
-    const credentials = gitCredentials(options, config)
-    const repositories = createOriginRepositories(options, { credentials, workspaces, limits: moduleLimits(config) })
+    const credentials = buildGitCredentials(options, config)
+    const repositories = createOriginGitFetcher(options, {
+      credentials,
+      workspaces,
+      limits: getModuleSizeLimits(config),
+    })
     this.#repositories.set(host, repositories)
     return repositories
   }
 
-  readonly withClient: OriginClients['withClient'] = (...request) => this.clients.withClient(...request)
+  readonly withClient: OriginClientPool['withClient'] = (...request) => this.clients.withClient(...request)
 
   /** Closes every connection. */
   async [Symbol.asyncDispose](): Promise<void> {

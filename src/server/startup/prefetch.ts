@@ -1,29 +1,29 @@
 import type { Config } from '../../config/schema.ts'
-import { AllowedSource } from '../operations/prefetch/allowed-source.ts'
-import { Prefetch } from '../operations/prefetch/prefetch.ts'
-import { PrefetchShare } from '../operations/prefetch/prefetch-share.ts'
-import { PrefetchedItems } from '../operations/prefetch/prefetched-items.ts'
-import type { ConfiguredAccess } from './configured-access.ts'
-import type { Foundation } from './foundation.ts'
-import type { UseCases } from './use-cases.ts'
+import { PolicyFilteredPrefetchSource } from '../operations/prefetch/allowed-source.ts'
+import { Prefetcher } from '../operations/prefetch/prefetch.ts'
+import { PrefetchQuota } from '../operations/prefetch/prefetch-share.ts'
+import { PrefetchTracker } from '../operations/prefetch/prefetched-items.ts'
+import type { AccessControl } from './configured-access.ts'
+import type { MirrorInfrastructure } from './foundation.ts'
+import type { MirrorUseCases } from './use-cases.ts'
 
 /**
  * Prefetches until the shutdown, after which `stopped` resolves. Undefined if prefetching is off.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function startPrefetch(parts: Foundation & UseCases, access: ConfiguredAccess) {
+export async function startPrefetch(parts: MirrorInfrastructure & MirrorUseCases, access: AccessControl) {
   const { config, state, metrics } = parts
   if (config.prefetch === undefined || config.mode === 'sealed') return undefined
   const { usedWithin, every, maxPercent } = config.prefetch
-  const prefetched = await PrefetchedItems.load({ ...parts, records: state.records })
+  const prefetched = await PrefetchTracker.load({ ...parts, records: state.records })
   const views = () => [...policiesInUse(config)].flatMap((name) => access.views.get(name) ?? [])
   const maxBytes = ((config.archives.maxSize ?? Number.POSITIVE_INFINITY) * maxPercent) / 100
   const common = { ...parts, usedWithinMs: usedWithin, prefetched }
-  const prefetch = new Prefetch({
+  const prefetch = new Prefetcher({
     ...common,
     everyMs: every,
-    quota: new PrefetchShare({ ...common, maxBytes }),
-    source: new AllowedSource({ ...common, views }),
+    quota: new PrefetchQuota({ ...common, maxBytes }),
+    source: new PolicyFilteredPrefetchSource({ ...common, views }),
   })
   metrics.onRead(() => metrics.prefetch.setTotals(prefetched.statistics()))
   return { figures: () => prefetched.statistics(), stopped: prefetch.run() }

@@ -1,45 +1,45 @@
-import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-folder.ts'
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
 import { allowsDirectDownload, createClientProfile } from '../access/client-profile.ts'
-import { ConnectionFront } from '../http/connection-front.ts'
-import { createFrontPath } from '../http/front-path.ts'
+import { SocketFastPath } from '../http/connection-front.ts'
+import { createRequestFastPath } from '../http/front-path.ts'
 import { createPublicApp } from '../http/public-app.ts'
 import { createPublicListener } from '../http/public-listener.ts'
-import { findPublicRefusal } from '../http/request-listener.ts'
-import { findOwnOrigin } from '../http/requests/own-origin.ts'
-import { RequestAccount } from '../http/requests/request-account.ts'
+import { findPublicRequestError } from '../http/request-listener.ts'
+import { resolveImplicitOrigin } from '../http/requests/own-origin.ts'
+import { RequestRecorder } from '../http/requests/request-account.ts'
 import { createRequestHistory } from '../http/requests/request-activity.ts'
-import { withWants } from '../http/requests/request-wants.ts'
-import { HotDocuments } from '../http/responses/hot-documents.ts'
-import { isGitRequest } from '../http/routes/git-routes.ts'
-import type { Lifecycle } from '../http/routes/health-routes.ts'
-import { Manual } from '../http/routes/manual.ts'
-import { createDenialApp, type PageParts, type Pages } from '../http/routes/page-routes.ts'
-import { fitOpenFiles } from '../listener/connections.ts'
-import { KEEP_ALIVE_MS, type Listener, type ListenerOptions, openListener } from '../listener/listener.ts'
-import type { Activity } from '../operations/activity/activity.ts'
-import type { Wanted } from '../operations/wanted/wanted.ts'
-import type { Mirror } from './assemble-mirror.ts'
+import { withWantedListRecording } from '../http/requests/request-wants.ts'
+import { HotResponseCache } from '../http/responses/hot-documents.ts'
+import { isGitUploadPackPost } from '../http/routes/git-routes.ts'
+import type { ReadinessState } from '../http/routes/health-routes.ts'
+import { InstalledManual } from '../http/routes/manual.ts'
+import { createAccessDeniedApp, type PageRenderer, type PageRouteParts } from '../http/routes/page-routes.ts'
+import { capConnectionsToUlimit } from '../listener/connections.ts'
+import { type HttpListener, type HttpListenerOptions, KEEP_ALIVE_MS, openHttpListener } from '../listener/listener.ts'
+import type { ActivityRecorder } from '../operations/activity/activity.ts'
+import type { WantedListTracker } from '../operations/wanted/wanted.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 
-interface PublicServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'> {
-  readonly activity: Activity
-  readonly wanted: Wanted
-  readonly lifecycle: () => Lifecycle
+interface PublicServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFailure'> {
+  readonly activity: ActivityRecorder
+  readonly wanted: WantedListTracker
+  readonly lifecycle: () => ReadinessState
   /** Undefined for plain http. */
   readonly identity: TlsIdentity | undefined
 }
 
 /** Serves clients. The caller closes the result. @throws MirrorError `CONFIGURATION` if the address cannot be used */
-export async function openPublicServer(mirror: Mirror, options: PublicServerOptions): Promise<Listener> {
+export async function openPublicServer(mirror: AssembledMirror, options: PublicServerOptions): Promise<HttpListener> {
   const { config, providers, modules, moduleStore, git, fleet, access, metrics, view, instanceId, log } = mirror
   const { activity, wanted, lifecycle, identity, onHandshakeFailure } = options
   const gate = () => access.gate
   const proxies = () => access.proxies
   const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
-  const history = withWants(createRequestHistory(activity, isIdentity), wanted, mirror.sources)
-  const recorder = new RequestAccount({ log, metrics, history })
-  const responseCache = new HotDocuments(recorder)
-  const socketFastPath = new ConnectionFront({ responseCache, gate, proxies, idleMs: KEEP_ALIVE_MS })
+  const history = withWantedListRecording(createRequestHistory(activity, isIdentity), wanted, mirror.sources)
+  const recorder = new RequestRecorder({ log, metrics, history })
+  const responseCache = new HotResponseCache(recorder)
+  const socketFastPath = new SocketFastPath({ responseCache, gate, proxies, idleMs: KEEP_ALIVE_MS })
   const page = await createPageParts(mirror, identity)
   const ownOrigin = {
     origins: () => config.origins,
@@ -68,10 +68,10 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     responseCache,
     lifecycle,
     metrics,
-    getImplicitOrigin: (incoming) => findOwnOrigin(incoming, ownOrigin),
+    getImplicitOrigin: (incoming) => resolveImplicitOrigin(incoming, ownOrigin),
   })
-  const maxConnections = fitOpenFiles(config.listen.maxConnections, log)
-  return await openListener({
+  const maxConnections = capConnectionsToUlimit(config.listen.maxConnections, log)
+  return await openHttpListener({
     maxConnections,
     address: config.listen,
     key: 'listen',
@@ -81,12 +81,12 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
       proxies,
       recorder,
       publicUrl: config.publicUrl,
-      denialApp: createDenialApp(page),
-      requestFastPath: createFrontPath(responseCache),
+      denialApp: createAccessDeniedApp(page),
+      requestFastPath: createRequestFastPath(responseCache),
       socketFastPath,
       // The other connections stay available for health checks, repeated metadata requests and a quick 503.
       maxRequests: Math.floor(maxConnections / 2),
-      findRejection: (incoming) => findPublicRefusal(incoming, git && isGitRequest),
+      findRejection: (incoming) => findPublicRequestError(incoming, git && isGitUploadPackPost),
     }),
     accept: (socket, handOver) => socketFastPath.accept(socket, handOver),
     onHandshakeFailure,
@@ -96,11 +96,12 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
 }
 
 /** The pages, and the Markdown library with them, load when the first one is requested. */
-async function createPageParts(mirror: Mirror, identity: TlsIdentity | undefined): Promise<PageParts> {
-  const manual = await Manual.open(PROJECT_FOLDER)
-  let pages: Promise<Pages> | undefined
+async function createPageParts(mirror: AssembledMirror, identity: TlsIdentity | undefined): Promise<PageRouteParts> {
+  const manual = await InstalledManual.open(PROJECT_ROOT_URL)
+  let pages: Promise<PageRenderer> | undefined
   return {
-    pages: () => (pages ??= import('./pages.ts').then(({ createPages }) => createPages(mirror, identity, manual))),
+    pages: () =>
+      (pages ??= import('./pages.ts').then(({ createPublicPages }) => createPublicPages(mirror, identity, manual))),
     manual,
     browserLogin: () => mirror.access.browserLogin,
     caPem: () => identity?.caPem?.(),

@@ -1,23 +1,23 @@
-import type { Statistics } from '../../admin-api/stock.ts'
+import type { MirrorStatistics } from '../../admin-api/stock.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { listChangedKeys, takeReloadable } from '../../config/reloadable.ts'
+import { applyReloadableSettings, listChangedSettings } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
 import type { AdminServer } from './admin-server.ts'
-import type { Mirror } from './assemble-mirror.ts'
-import { writeClientFiles } from './client-files.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
+import { writeClientConfigFiles } from './client-files.ts'
 
 /** Reloads the configuration, applies all of it or nothing, and logs the outcome. Never rejects. */
-export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
+export type ConfigReloader = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
 
-export type ReloadResult = NonNullable<Statistics['reload']>
+export type ConfigReloadResult = NonNullable<MirrorStatistics['reload']>
 
 /** A reload replaces the sections of `mirror.config`. Reloads run one at a time. */
-export function createReload(
-  mirror: Mirror,
+export function createConfigReloader(
+  mirror: AssembledMirror,
   admin: AdminServer | undefined,
-  onResult: (result: ReloadResult) => void,
-): Reload {
+  onResult: (result: ConfigReloadResult) => void,
+): ConfigReloader {
   const { config, metrics, now, log } = mirror
   const oneAtATime = new ConcurrencyLimit(1)
   let needsRestart: string[] = []
@@ -43,20 +43,20 @@ export function createReload(
 }
 
 /** Returns the changed keys that need a restart. */
-async function apply(loaded: Config, mirror: Mirror, admin: AdminServer | undefined): Promise<string[]> {
+async function apply(loaded: Config, mirror: AssembledMirror, admin: AdminServer | undefined): Promise<string[]> {
   const { config, log } = mirror
-  const next = takeReloadable(config, loaded)
-  const changed = listChangedKeys(config, next)
+  const next = applyReloadableSettings(config, loaded)
+  const changed = listChangedSettings(config, next)
   const applyToMirror = await mirror.prepare(next)
   const applyToAdmin = next.admin === 'off' ? undefined : await admin?.prepare(next.admin)
-  await writeClientFiles(next)
+  await writeClientConfigFiles(next)
   // Nothing below waits or fails, so no request sees a partly applied configuration.
   Object.assign(config, next)
   applyToMirror()
   applyToAdmin?.()
   log.level = next.log.level
   log.info({ changed }, 'reloaded the configuration')
-  const keys = listChangedKeys(next, loaded)
+  const keys = listChangedSettings(next, loaded)
   if (keys.length > 0) log.warn({ keys }, 'these settings have changed, but need a restart to take effect')
   return keys
 }

@@ -1,26 +1,30 @@
 import { createHash } from 'node:crypto'
 import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { formatSigner, type ImportedItem } from '../../admin-api/transfer.ts'
+import { formatExportSigner, type ImportedItem } from '../../admin-api/transfer.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
-import { suggestSources } from '../../config/unlisted-sources.ts'
-import { findSignatureFiles, listSignatureNames, readSignatureFiles } from '../../terraform/verify/signature-files.ts'
-import type { Operations } from '../admin/operations.ts'
-import { addressOf } from '../operations/activity/name-query.ts'
-import { isHere } from '../operations/jobs/job-items.ts'
+import { suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
 import {
-  findImported,
-  listSeed,
+  findSignatureFiles,
+  listPossibleSignaturePaths,
+  readSignatureFiles,
+} from '../../terraform/verify/signature-files.ts'
+import type { AdminOperations } from '../admin/operations.ts'
+import { getAddressFromItemName } from '../operations/activity/name-query.ts'
+import { isJobItemSuccessful } from '../operations/jobs/job-items.ts'
+import {
+  findImportedSeedFile,
+  listSeedFiles,
   readSeedFile,
-  SEED_KEY,
+  SEED_RECORD_KEY,
   type SeedFile,
-  SeedRecord,
+  SeedImportRecord,
   seedError,
   statSeedFile,
 } from '../store/disk/seed-files.ts'
-import type { Mirror } from './assemble-mirror.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 
 const PROGRESS_MS = 5_000
 /** How many different reasons are reported for one file. */
@@ -28,15 +32,15 @@ const MAX_REASONS = 5
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
 
 /** Imports the exports of the setting `seed`. */
-export class Seed {
+export class SeedImporter {
   readonly #path: string
-  readonly #mirror: Mirror
-  readonly #imports: Operations['import']
+  readonly #mirror: AssembledMirror
+  readonly #imports: AdminOperations['import']
   readonly #oneAtATime = new ConcurrencyLimit(1)
   readonly #closed = new AbortController()
   #isQueued = false
 
-  constructor(path: string, mirror: Mirror, imports: Operations['import']) {
+  constructor(path: string, mirror: AssembledMirror, imports: AdminOperations['import']) {
     this.#path = path
     this.#mirror = mirror
     this.#imports = imports
@@ -48,7 +52,7 @@ export class Seed {
    */
   async import(signal = this.#closed.signal): Promise<void> {
     const { dataDirectory, metrics, log } = this.#mirror
-    const stored = SeedRecord.parse(await dataDirectory.records.get(SEED_KEY))
+    const stored = SeedImportRecord.parse(await dataDirectory.records.get(SEED_RECORD_KEY))
     const record = structuredClone(stored)
     const problems = await this.#importAll(record, signal)
     const result = { ...record, problems, hasSucceeded: record.hasSucceeded || problems.length === 0 }
@@ -83,7 +87,7 @@ export class Seed {
   }
 
   /** Returns the problems of all files, so that one correction is enough. */
-  async #importAll(record: SeedRecord, signal: AbortSignal): Promise<string[]> {
+  async #importAll(record: SeedImportRecord, signal: AbortSignal): Promise<string[]> {
     const { config, log } = this.#mirror
     const problems: string[] = []
     const report = (path: string) => (err: unknown) => {
@@ -92,17 +96,18 @@ export class Seed {
       problems.push(`${path}: ${isMirrorError(err) ? err.message : 'an unexpected error; see the log'}`)
       return undefined
     }
-    const { paths = [], ignored = [] } = (await listSeed(this.#path).catch(report(this.#path))) ?? {}
-    const signatures = paths.flatMap((path) => listSignatureNames(basename(path)))
+    const { paths = [], ignored = [] } = (await listSeedFiles(this.#path).catch(report(this.#path))) ?? {}
+    const signatures = paths.flatMap((path) => listPossibleSignaturePaths(basename(path)))
     const names = ignored.filter((name) => !signatures.includes(name))
     if (names.length > 0) log.warn({ names: names.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
     const unlisted = new Set<string>()
     for (const path of paths) {
       const rejected = (await this.#importFile(path, record, signal).catch(report(path))) ?? []
       problems.push(...summarize(rejected).map((text) => `${path}: rejected ${text}`))
-      for (const { item, code } of rejected) if (code === 'ORIGIN_NOT_ALLOWED') unlisted.add(addressOf(item))
+      for (const { item, code } of rejected)
+        if (code === 'ORIGIN_NOT_ALLOWED') unlisted.add(getAddressFromItemName(item))
     }
-    const lines = suggestSources(config, unlisted)
+    const lines = suggestOriginAndGitSettings(config, unlisted)
     if (lines.length > 0)
       problems.push(
         'Add this to the configuration (with Helm, under "config"), and keep the settings of existing entries:',
@@ -114,10 +119,10 @@ export class Seed {
   }
 
   /** Returns the rejected items. If there are none, it adds the file to `record`. */
-  async #importFile(path: string, record: SeedRecord, signal: AbortSignal): Promise<ImportedItem[]> {
+  async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<ImportedItem[]> {
     const { log } = this.#mirror
     const file = await statSeedFile(path)
-    const known = await findImported(record, file, () =>
+    const known = await findImportedSeedFile(record, file, () =>
       this.#read(file, 'checking whether a seed file is new', signal),
     )
     if (known !== undefined) {
@@ -135,13 +140,14 @@ export class Seed {
     signal.throwIfAborted()
     for (const change of changes) log.info({ file: path }, change)
     for (const { reason } of gaps) log.warn({ file: path }, `gap: ${reason}`)
-    for (const note of summarize(items.filter((item) => isHere(item) && item.reason))) log.warn({ file: path }, note)
-    const rejected = items.filter((item) => !isHere(item))
+    for (const note of summarize(items.filter((item) => isJobItemSuccessful(item) && item.reason)))
+      log.warn({ file: path }, note)
+    const rejected = items.filter((item) => !isJobItemSuccessful(item))
     if (rejected.length > 0) return rejected
     const imported = { sha256: hash.digest('hex'), size, items: items.length }
     record.files.push({ ...imported, stamp: file.stamp })
     await this.#save(record)
-    log.info({ file: path, ...imported, signer: signer && formatSigner(signer) }, 'imported a seed file')
+    log.info({ file: path, ...imported, signer: signer && formatExportSigner(signer) }, 'imported a seed file')
     return []
   }
 
@@ -170,10 +176,10 @@ export class Seed {
   }
 
   /** A full disk must not stop a mirror that has its items, or hide why an import failed. */
-  async #save(record: SeedRecord): Promise<void> {
+  async #save(record: SeedImportRecord): Promise<void> {
     const { dataDirectory, log } = this.#mirror
     await dataDirectory.records
-      .put(SEED_KEY, record)
+      .put(SEED_RECORD_KEY, record)
       .catch((err: unknown) => log.warn({ err }, 'could not record the seed, so its files may be imported again'))
   }
 }

@@ -1,17 +1,17 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { isProgramPresent } from '../../base/runtime/program-files.ts'
+import { areCodeFilesPresent } from '../../base/runtime/program-files.ts'
 import { openTlsIdentity, type TlsIdentity } from '../../base/tls/tls-identity.ts'
-import type { Lifecycle } from '../http/routes/health-routes.ts'
-import { createHandshakeLog } from '../listener/handshake-log.ts'
-import { urlOf } from '../listener/listener.ts'
-import { showLiveValues } from '../metrics/live-values.ts'
-import { createOperations } from './admin-operations.ts'
+import type { ReadinessState } from '../http/routes/health-routes.ts'
+import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
+import { formatListenerUrl } from '../listener/listener.ts'
+import { registerLiveMetrics } from '../metrics/live-values.ts'
+import { createAdminOperations } from './admin-operations.ts'
 import { openAdminServer } from './admin-server.ts'
 import { assembleMirror } from './assemble-mirror.ts'
-import { writeClientFiles } from './client-files.ts'
+import { writeClientConfigFiles } from './client-files.ts'
 import { openPublicServer } from './public-server.ts'
-import { createReload, type Reload, type ReloadResult } from './reload.ts'
-import { Seed } from './seed.ts'
+import { type ConfigReloader, type ConfigReloadResult, createConfigReloader } from './reload.ts'
+import { SeedImporter } from './seed.ts'
 import type { ServerOptions } from './server-options.ts'
 
 /** How long a stopping mirror tries to save its history. */
@@ -30,7 +30,7 @@ export interface RunningServer {
   readonly caBundleFile: string | undefined
   /** The admin API's local URL, ending with `/`. `unix:PATH` for a socket, and undefined for `off`. */
   readonly adminUrl: string | undefined
-  readonly reload: Reload
+  readonly reload: ConfigReloader
   /** Whether a job is queued or running. */
   hasJobs(): boolean
   /** Stops accepting work, gives downloads and responses `graceMs`, then closes everything. Safe to call twice. */
@@ -45,11 +45,11 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   await using opened = new AsyncDisposableStack()
   const mirror = opened.use(await assembleMirror(options))
   const { config, inventory, log } = mirror
-  let lastReload: ReloadResult | undefined
-  const operations = createOperations(mirror, () => lastReload)
+  let lastReload: ConfigReloadResult | undefined
+  const operations = createAdminOperations(mirror, () => lastReload)
   const configure = await mirror.prepare(config)
   configure()
-  await writeClientFiles(config)
+  await writeClientConfigFiles(config)
   if (config.clientConfigDir !== undefined && config.archives.uncompressed)
     log.warn(
       'the files in clientConfigDir do not use archives.uncompressed, which needs a network_mirror block and https',
@@ -58,22 +58,22 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
 
   const identity = opened.use(await openIdentity(options))
   const watchCache = (): void => void Promise.all([mirror.loadInventory(), mirror.space.watch()])
-  const seed = config.seed === undefined ? undefined : new Seed(config.seed, mirror, operations.import)
+  const seed = config.seed === undefined ? undefined : new SeedImporter(config.seed, mirror, operations.import)
   if (seed !== undefined) {
     watchCache()
     // No port is open yet, so no client or probe of any kind can take a half-seeded mirror for a ready one.
     await seed.import(options.interrupt)
   }
-  let phase: Lifecycle = 'starting'
-  const lifecycle = (): Lifecycle => (phase === 'ready' && !isProgramPresent() ? 'program-missing' : phase)
-  showLiveValues(mirror.metrics, {
+  let phase: ReadinessState = 'starting'
+  const lifecycle = (): ReadinessState => (phase === 'ready' && !areCodeFilesPresent() ? 'program-missing' : phase)
+  registerLiveMetrics(mirror.metrics, {
     isReady: () => lifecycle() === 'ready',
     origins: () => mirror.origins.list([]),
     countItems: (kind) => (inventory.isComplete ? inventory.count(kind) : undefined),
     certificates: () => ({ server: identity?.certificatePem(), authority: identity?.caPem?.() }),
     dataDir: config.dataDir,
   })
-  const tls = { identity, onHandshakeFailure: createHandshakeLog(log) }
+  const tls = { identity, onHandshakeFailure: createTlsHandshakeErrorLogger(log) }
   const resumed = Promise.withResolvers<void>()
   const admin = await openAdminServer(mirror, { ...tls, operations, ready: resumed.promise })
   if (admin !== undefined) opened.defer(() => admin.close(0))
@@ -98,13 +98,13 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     ])
   }
   return {
-    url: config.publicUrl ?? urlOf(config.listen, { port: listener.port, secure: identity !== undefined }),
+    url: config.publicUrl ?? formatListenerUrl(config.listen, { port: listener.port, secure: identity !== undefined }),
     port: listener.port,
     caFile: identity?.caFile,
     caPem: identity?.caPem?.(),
     caBundleFile: identity?.caBundleFile,
     adminUrl: admin?.url,
-    reload: createReload(mirror, admin, (result) => {
+    reload: createConfigReloader(mirror, admin, (result) => {
       lastReload = result
       seed?.importInBackground()
     }),

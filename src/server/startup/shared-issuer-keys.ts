@@ -1,16 +1,19 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { FleetIssuerKeys } from '../access/issuers.ts'
-import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { KeySet } from '../upstream/openid-issuer.ts'
+import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { JsonWebKeySet } from '../upstream/openid-issuer.ts'
 
 /** Keeps the public keys of issuers in the bucket, so that a new replica can verify JWTs while their issuer is down. */
-export function shareIssuerKeys({ records, waits }: SharedStore): FleetIssuerKeys {
+export function createSharedIssuerKeyStore({ records, waits }: FleetStore): FleetIssuerKeys {
   return {
-    find: (key) => waits.retryWithin(() => records.read(key, KeySet)).catch(() => undefined),
+    find: (key) => waits.retryWithin(() => records.read(key, JsonWebKeySet)).catch(() => undefined),
     share(key, keys) {
-      const replace = (shared: KeySet | undefined) => (isDeepStrictEqual(shared, keys) ? undefined : keys)
+      const replace = (shared: JsonWebKeySet | undefined) => (isDeepStrictEqual(shared, keys) ? undefined : keys)
       // These keys come from the issuer itself, so they may replace an invalid record.
-      waits.runInBackground('share the keys of an issuer', records.update(key, KeySet, replace, { repair: true }))
+      waits.runInBackground(
+        'share the keys of an issuer',
+        records.update(key, JsonWebKeySet, replace, { repair: true }),
+      )
     },
   }
 }

@@ -1,36 +1,36 @@
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
-import type { SharedConfig } from '../../config/shared-schema.ts'
+import type { SharedBucketConfig } from '../../config/shared-schema.ts'
 import { BucketMetrics } from '../metrics/bucket-metrics.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { BlobStore } from '../store/blob-store.ts'
-import { FleetKeys } from '../store/bucket/fleet-keys.ts'
+import { FleetKeyring } from '../store/bucket/fleet-keys.ts'
 import { openS3Bucket } from '../store/bucket/s3-bucket.ts'
-import { SharedStore } from '../store/bucket/shared-store.ts'
-import { locateBucket } from './bucket-location.ts'
-import type { Storage } from './storage.ts'
+import { FleetStore } from '../store/bucket/shared-store.ts'
+import { resolveBucketLocation } from './bucket-location.ts'
+import type { LocalStorage } from './storage.ts'
 
 /**
  * Connects to a fleet's bucket. The caller disposes of the result.
  * @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED`
  */
-export async function openSharedStore(
-  shared: SharedConfig,
-  parts: Pick<Storage, 'state'> & {
+export async function openFleetStore(
+  shared: SharedBucketConfig,
+  parts: Pick<LocalStorage, 'state'> & {
     blobs: BlobStore
     config: Config
     metrics: Metrics
     shutdown: AbortSignal
     log: Log
   },
-): Promise<SharedStore> {
+): Promise<FleetStore> {
   const { config, state, blobs, metrics, shutdown, log } = parts
   const observer = new BucketMetrics(metrics.registry)
-  const location = await locateBucket(shared, config.upstream, process.env)
+  const location = await resolveBucketLocation(shared, config.upstream, process.env)
   await using opened = new AsyncDisposableStack()
-  const store = new SharedStore({
+  const store = new FleetStore({
     bucket: openS3Bucket(location, { observer, maxIdleMs: shared.outageTimeout }),
-    keys: new FleetKeys(shared.key),
+    keys: new FleetKeyring(shared.key),
     timing: shared,
     state: state.records,
     blobs,

@@ -1,23 +1,23 @@
 import type { Key, SignaturePacket } from 'openpgp'
 import type { ExportSigner } from '../../admin-api/transfer.ts'
-import { isMirrorError, MirrorError, messageOf } from '../../base/errors.ts'
+import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { isCompressed } from '../../base/files/decompress.ts'
 import type { Config } from '../../config/schema.ts'
-import { isInlineKey } from '../../config/trusted-keys-schema.ts'
+import { isInlinePgpKey } from '../../config/trusted-keys-schema.ts'
 import { parsePublicKeys, readKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import {
-  type Candidate,
-  checkSigner,
-  hexOf,
+  assertKeyMaySign,
+  formatKeyId,
   MAX_SIGNATURE_PACKETS,
   type SignatureRules,
+  type SignerCandidate,
 } from '../../terraform/verify/signature.ts'
-import { parseSignatures, unverified } from '../../terraform/verify/signature-files.ts'
-import { findMismatch } from '../../terraform/verify/stream-signature.ts'
-import { unpackDirectory } from '../store/disk/directory-archive.ts'
-import { unwrapExport } from '../store/disk/export-wrappers.ts'
+import { parseDetachedSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
+import { findSignatureMismatch } from '../../terraform/verify/stream-signature.ts'
+import { unpackExportArchive } from '../store/disk/directory-archive.ts'
+import { decompressExport } from '../store/disk/export-wrappers.ts'
 
 const SETTING = 'trustedExportKeys'
 const ONLY_SIGNED = `this mirror accepts only exports that a key in ${SETTING} has signed`
@@ -26,16 +26,16 @@ const ONLY_SIGNED = `this mirror accepts only exports that a key in ${SETTING} h
 type Read = () => AsyncIterable<Uint8Array>
 
 /** A signature that names a trusted key, which was allowed to sign. It is not verified yet. */
-interface EligibleSignature extends Candidate {
+interface EligibleSignature extends SignerCandidate {
   readonly signer: ExportSigner
 }
 
 /** Reads the entries of `trustedExportKeys`. Every entry must be readable. @throws MirrorError `CONFIGURATION` */
-export async function readTrustedKeys(entries: readonly string[]): Promise<Key[]> {
+export async function readTrustedExportKeys(entries: readonly string[]): Promise<Key[]> {
   const keys = new Map<string, Key>()
   for (const [index, entry] of entries.entries()) {
-    const source = isInlineKey(entry) ? `entry ${index + 1}` : entry
-    const text = isInlineKey(entry) ? entry : await readKeyFile(entry, SETTING)
+    const source = isInlinePgpKey(entry) ? `entry ${index + 1}` : entry
+    const text = isInlinePgpKey(entry) ? entry : await readKeyFile(entry, SETTING)
     for (const key of await parsePublicKeys(text, source, SETTING)) {
       const fingerprint = key.getFingerprint().toUpperCase()
       // An older copy would override the revocation in a newer one.
@@ -54,33 +54,33 @@ export async function readTrustedKeys(entries: readonly string[]): Promise<Key[]
  * there is nothing to verify. Key files are read each time, so that a revocation needs no reload.
  * @throws MirrorError `EXPORT_UNVERIFIED`, `CONFIGURATION`
  */
-export async function prepareVerification(
+export async function prepareExportVerification(
   { trustedExportKeys, verification }: Pick<Config, 'trustedExportKeys' | 'verification'>,
   { layout, signature }: { layout: 'export' | 'mirror'; signature: Uint8Array | undefined },
   now: Date,
 ): Promise<((read: Read) => Promise<ExportSigner>) | undefined> {
   if (trustedExportKeys === undefined) {
     if (signature === undefined) return undefined
-    throw unverified(
+    throw unverifiedExportError(
       `this mirror cannot verify a signature, because it has no ${SETTING}. Add the signer's public key to that setting, or import without the signature`,
     )
   }
   if (layout === 'mirror')
-    throw unverified(
+    throw unverifiedExportError(
       `${ONLY_SIGNED}, and no directories. Import the directory into another mirror, and sign an export of that mirror`,
     )
   if (signature === undefined)
-    throw unverified(
+    throw unverifiedExportError(
       `${ONLY_SIGNED}, and no signature came with this one. Put the signature beside the export as FILE.asc or FILE.sig, or pass it with "import --signature" or the API's parameter "signature"`,
     )
-  const keys = await readTrustedKeys(trustedExportKeys)
-  const packets = await parseSignatures(signature, 'the parameter "signature"')
+  const keys = await readTrustedExportKeys(trustedExportKeys)
+  const packets = await parseDetachedSignatures(signature, 'the parameter "signature"')
   // Clocks in an air gap drift, and a signature from the future gives its signer nothing.
   const rules = { now, expiredKeys: verification.expiredKeys, clockToleranceMs: Number.POSITIVE_INFINITY }
   const eligible = await findEligibleSignatures(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
   return (read) =>
     verify(read, eligible).catch((error: unknown) => {
-      throw isMirrorError(error) && error.is('REQUEST_INVALID') ? unverified(error.message, error) : error
+      throw isMirrorError(error) && error.is('REQUEST_INVALID') ? unverifiedExportError(error.message, error) : error
     })
 }
 
@@ -92,7 +92,7 @@ async function findEligibleSignatures(
   const eligible: EligibleSignature[] = []
   const reasons = new Set<string>()
   for (const packet of packets) {
-    const id = hexOf(packet.issuerKeyID)
+    const id = formatKeyId(packet.issuerKeyID)
     const candidates = keys.flatMap((key) => key.getKeys(packet.issuerKeyID).map((issuer) => ({ packet, key, issuer })))
     if (candidates.length === 0)
       reasons.add(
@@ -102,19 +102,19 @@ async function findEligibleSignatures(
       await checkEligibility(candidate, rules).then(
         (signer) => eligible.push({ ...candidate, signer }),
         (error: unknown) =>
-          reasons.add(`the signature of the key ${id} is rejected: ${messageOf(error).slice(0, 200)}`),
+          reasons.add(`the signature of the key ${id} is rejected: ${getErrorMessage(error).slice(0, 200)}`),
       )
     }
   }
-  if (eligible.length === 0) throw unverified([...reasons].join('; '))
+  if (eligible.length === 0) throw unverifiedExportError([...reasons].join('; '))
   return eligible
 }
 
-async function checkEligibility(candidate: Candidate, rules: SignatureRules): Promise<ExportSigner> {
+async function checkEligibility(candidate: SignerCandidate, rules: SignatureRules): Promise<ExportSigner> {
   const { openpgp } = await loadOpenPgp()
   if (candidate.packet.signatureType !== openpgp.enums.signature.binary)
     throw new Error('it is not a binary signature, so it does not cover every byte. Sign with "gpg --no-textmode"')
-  const { fingerprint, userId, signedAt, keyExpired, weak } = await checkSigner(candidate, rules)
+  const { fingerprint, userId, signedAt, keyExpired, weak } = await assertKeyMaySign(candidate, rules)
   if (weak)
     throw new Error(
       'it uses SHA-1 or a key under 2048 bits. Sign with a stronger key, or with "gpg --digest-algo SHA256"',
@@ -125,19 +125,19 @@ async function checkEligibility(candidate: Candidate, rules: SignatureRules): Pr
 async function verify(read: Read, eligible: readonly EligibleSignature[]): Promise<ExportSigner> {
   const faults = new Set<string>()
   for (const each of eligible) {
-    const mismatch = await findMismatch(unwrapExport(read()), each)
+    const mismatch = await findSignatureMismatch(decompressExport(read()), each)
     if (mismatch === undefined) {
       // An export that was cut off before it was signed would otherwise be imported in part.
-      for await (const _ of unpackDirectory(read()));
+      for await (const _ of unpackExportArchive(read()));
       return each.signer
     }
-    faults.add(`signed at ${each.signer.signedAt}: ${messageOf(mismatch).slice(0, 100)}`)
+    faults.add(`signed at ${each.signer.signedAt}: ${getErrorMessage(mismatch).slice(0, 100)}`)
   }
   if (await coversCompressedFile(read, eligible))
-    throw unverified(
+    throw unverifiedExportError(
       'the signature covers the compressed file, but must cover the uncompressed tar. Sign the tar before you compress it',
     )
-  throw unverified(
+  throw unverifiedExportError(
     `the signature does not match this file (${[...faults].join('; ')}). The file was changed or truncated, or the signature belongs to another export. Transfer both files again`,
   )
 }
@@ -145,6 +145,6 @@ async function verify(read: Read, eligible: readonly EligibleSignature[]): Promi
 async function coversCompressedFile(read: Read, eligible: readonly EligibleSignature[]): Promise<boolean> {
   using reader = new ByteReader(read())
   if (!(await isCompressed(reader))) return false
-  for (const each of eligible) if ((await findMismatch(read(), each)) === undefined) return true
+  for (const each of eligible) if ((await findSignatureMismatch(read(), each)) === undefined) return true
   return false
 }

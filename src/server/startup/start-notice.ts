@@ -1,19 +1,19 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { isEveryAddress } from '../../base/tls/certificate-names.ts'
+import { isWildcardAddress } from '../../base/tls/certificate-names.ts'
 import type { Config } from '../../config/schema.ts'
 import {
   formatClientConfiguration,
   formatShellSetup,
   networkMirrorUrl,
+  TOKEN_ENV_VARIABLE,
   TOKEN_PLACEHOLDER,
-  TOKEN_VARIABLE,
 } from '../../terraform/protocol/client-configuration.ts'
 import { ADMIN_TOKEN_FILE } from './admin-token.ts'
 
 /** What the notice needs to know about the server. */
-export interface StartedServer {
+export interface StartNoticeServerInfo {
   /** Ends with `/`. */
   readonly url: string
   readonly caBundleFile: string | undefined
@@ -28,7 +28,7 @@ export interface StartedServer {
  * The text that `serve` prints at startup, with a client configuration to paste into a local shell. `file` is the
  * configuration file that was read.
  */
-export function startNotice(config: Config, server: StartedServer, file?: string): string {
+export function formatStartNotice(config: Config, server: StartNoticeServerInfo, file?: string): string {
   const origins = Object.keys(config.origins)
   const hasInHouse = Object.values(config.origins).some(({ filesystem }) => filesystem !== undefined)
   const sealed = ` (sealed: only what is cached${hasInHouse ? ' or in-house' : ''})`
@@ -69,7 +69,7 @@ export function startNotice(config: Config, server: StartedServer, file?: string
   )
   if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${shellQuote(server.caBundleFile)}`)
   lines.push('terraform init', '', ...execLines(config, server), '')
-  if (isEveryAddress(config.listen.host) && config.publicUrl === undefined) {
+  if (isWildcardAddress(config.listen.host) && config.publicUrl === undefined) {
     lines.push(
       'Other machines cannot use the name localhost: set publicUrl, so that the setup page and the certificate contain the right name.',
     )
@@ -79,9 +79,9 @@ export function startNotice(config: Config, server: StartedServer, file?: string
   return lines.join('\n')
 }
 
-function execLines({ auth }: Config, { url, caFile }: StartedServer): string[] {
+function execLines({ auth }: Config, { url, caFile }: StartNoticeServerInfo): string[] {
   const mirror = `${shellQuote(url)}${caFile === undefined ? '' : ` --ca-file ${shellQuote(caFile)}`}`
-  const token = auth?.anonymous === 'refuse' ? `${TOKEN_VARIABLE}=${TOKEN_PLACEHOLDER} ` : ''
+  const token = auth?.anonymous === 'refuse' ? `${TOKEN_ENV_VARIABLE}=${TOKEN_PLACEHOLDER} ` : ''
   return [
     'To get everything, including modules, git sources and sign-in, use the terramirror command instead:',
     '',
@@ -93,7 +93,7 @@ function execLines({ auth }: Config, { url, caFile }: StartedServer): string[] {
   ]
 }
 
-function trustLines({ caFile, caPem }: StartedServer): string[] {
+function trustLines({ caFile, caPem }: StartNoticeServerInfo): string[] {
   if (caPem === undefined) return []
   return [
     `Other machines must trust the CA in ${caFile}. Give your users its SHA-256 fingerprint:`,
@@ -107,7 +107,7 @@ function authLines({ auth }: Config): string[] {
   return [`Authentication is on: clients without a token ${others}. "terramirror token NAME" creates one.`, '']
 }
 
-function operatorLines({ admin, stateDir }: Config, { adminUrl }: StartedServer): string[] {
+function operatorLines({ admin, stateDir }: Config, { adminUrl }: StartNoticeServerInfo): string[] {
   if (admin === 'off' || adminUrl === undefined) return []
   const consoleLines = adminUrl.startsWith('unix:') ? [] : [`The console accepts the same token: ${adminUrl}console/`]
   const token = admin.token === undefined ? `in ${join(stateDir, ADMIN_TOKEN_FILE)}` : 'the configured one'

@@ -4,30 +4,30 @@ import type { Config } from '../../config/schema.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { assertSha256 } from '../../terraform/protocol/package-hash.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
-import { Inventory } from '../cache/inventory/inventory.ts'
-import type { ItemRecords } from '../cache/inventory/item-records.ts'
-import { ItemRemoval } from '../cache/inventory/item-removal.ts'
-import { Usage } from '../cache/inventory/usage.ts'
-import { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import { CountedWorkspaces } from '../cache/space/counted-workspaces.ts'
-import { DerivedBlobs } from '../cache/space/derived-blobs.ts'
-import { Evictor } from '../cache/space/evictor.ts'
-import { OrphanSweep } from '../cache/space/orphan-sweep.ts'
-import { Space } from '../cache/space/space.ts'
+import { CacheInventory } from '../cache/inventory/inventory.ts'
+import type { ItemRecordStore } from '../cache/inventory/item-records.ts'
+import { ItemRemover } from '../cache/inventory/item-removal.ts'
+import { UsageTracker } from '../cache/inventory/usage.ts'
+import { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import { SpaceTrackingWorkspaces } from '../cache/space/counted-workspaces.ts'
+import { DerivedBlobCache } from '../cache/space/derived-blobs.ts'
+import { CacheEvictor } from '../cache/space/evictor.ts'
+import { OrphanBlobSweeper } from '../cache/space/orphan-sweep.ts'
+import { DiskSpaceMonitor } from '../cache/space/space.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import { CachedModules } from '../mirror/modules/cached-modules.ts'
+import { ModuleStore } from '../mirror/modules/cached-modules.ts'
 import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import { ModuleItems } from '../mirror/modules/module-items.ts'
-import { CachedProviders } from '../mirror/providers/cached-providers.ts'
-import { PackageHashes } from '../mirror/providers/package-hashes.ts'
-import { PackageItems } from '../mirror/providers/package-items.ts'
-import { BlobHolds } from '../store/blob-holds.ts'
-import { CheckedBlobStore } from '../store/checked-blob-store.ts'
+import { ModuleItemRecords } from '../mirror/modules/module-items.ts'
+import { ProviderStore } from '../mirror/providers/cached-providers.ts'
+import { PackageHashCache } from '../mirror/providers/package-hashes.ts'
+import { ProviderItemRecords } from '../mirror/providers/package-items.ts'
+import { BlobHoldTracker } from '../store/blob-holds.ts'
+import { VerifyingBlobStore } from '../store/checked-blob-store.ts'
 import { type DataDirectory, findDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
-import { findSplit, SPLIT_REMEDY } from '../store/disk/file-systems.ts'
+import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../store/disk/file-systems.ts'
 import { openStateDirectory } from '../store/disk/state-directory.ts'
-import { HoldingBlobStore } from '../store/holding-blob-store.ts'
-import type { StateStore } from '../store/state-store.ts'
+import { EvictionSafeBlobStore } from '../store/holding-blob-store.ts'
+import type { InstanceStateStore } from '../store/state-store.ts'
 import type { ServerOptions } from './server-options.ts'
 
 interface StorageParts extends ServerOptions {
@@ -40,22 +40,22 @@ interface StorageParts extends ServerOptions {
  * Opens the data and state directories, which `opened` closes.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openStorage(parts: StorageParts, opened: AsyncDisposableStack) {
+export async function openLocalStorage(parts: StorageParts, opened: AsyncDisposableStack) {
   const { config, metrics, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
   const dataDirectory = opened.use(
     await openDataDirectory({ dataDir, log, onLost: () => onFatal?.(lostDirectory(dataDir)) }),
   )
   const lockDir = await findStateLock(config)
-  const state: StateStore = opened.use(
+  const state: InstanceStateStore = opened.use(
     await openStateDirectory({ stateDir, log, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
   )
-  for (const problem of await Promise.all([dataDir, stateDir].map(findSplit))) {
-    if (problem !== undefined) log.warn(`${problem}. ${SPLIT_REMEDY}`)
+  for (const problem of await Promise.all([dataDir, stateDir].map(findCrossDeviceProblem))) {
+    if (problem !== undefined) log.warn(`${problem}. ${CROSS_DEVICE_REMEDY}`)
   }
-  const pins = await PinnedSets.open({ records: state.records, now, log })
+  const pins = await PinSetStore.open({ records: state.records, now, log })
   const space = createSpace(parts, dataDirectory)
-  const checked = new CheckedBlobStore(space.blobs, {
+  const checked = new VerifyingBlobStore(space.blobs, {
     recheckAfterMs: () => config.archives.recheckAfter,
     now,
     onDamaged: (digest) => {
@@ -71,28 +71,28 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
     checked,
     space,
     /** Temporary directories, which count as used space. */
-    workspaces: new CountedWorkspaces(dataDirectory.workspaces, space.ledger),
+    workspaces: new SpaceTrackingWorkspaces(dataDirectory.workspaces, space.ledger),
     pins,
   }
 }
 
-export type Storage = Awaited<ReturnType<typeof openStorage>>
+export type LocalStorage = Awaited<ReturnType<typeof openLocalStorage>>
 
 /**
  * Opens the records of the cached items, with journals that `opened` closes. From now on, the least recently used items
  * are evicted when space is short.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function openCache(parts: StorageParts & Storage, opened: AsyncDisposableStack) {
+export async function openItemCache(parts: StorageParts & LocalStorage, opened: AsyncDisposableStack) {
   const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
   const { records, deleteQuarantined } = dataDirectory
-  const usage = new Usage({ journal: opened.use(await state.journal('usage')), now, log })
-  const inventory = new Inventory({
+  const usage = new UsageTracker({ journal: opened.use(await state.journal('usage')), now, log })
+  const inventory = new CacheInventory({
     journal: opened.use(await dataDirectory.openJournal('inventory')),
     onRemoved: (name) => usage.forget(name),
     log,
   })
-  const holds: BlobHolds = new BlobHolds({
+  const holds: BlobHoldTracker = new BlobHoldTracker({
     blobs: checked,
     isReferenced: (digest) =>
       !inventory.isComplete || inventory.isReferenced(assertSha256(digest)) || derived.includes(digest),
@@ -106,7 +106,7 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
     log,
   })
   const mayDelete = () => inventory.isComplete
-  const derived: DerivedBlobs = new DerivedBlobs({
+  const derived: DerivedBlobCache = new DerivedBlobCache({
     records,
     blobs: space.blobs,
     holds,
@@ -116,14 +116,14 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
     log,
   })
   await derived.load()
-  const blobs = new HoldingBlobStore(checked, holds)
-  const providerStore = new CachedProviders(records, inventory, log)
-  const moduleStore = new CachedModules({ records, inventory, holds, log })
+  const blobs = new EvictionSafeBlobStore(checked, holds)
+  const providerStore = new ProviderStore(records, inventory, log)
+  const moduleStore = new ModuleStore({ records, inventory, holds, log })
   const itemRecords = Object.values({
-    provider: new PackageItems(providerStore),
-    module: new ModuleItems(moduleStore),
-  } satisfies Record<ItemKind, ItemRecords>)
-  const hashes = new PackageHashes({
+    provider: new ProviderItemRecords(providerStore),
+    module: new ModuleItemRecords(moduleStore),
+  } satisfies Record<ItemKind, ItemRecordStore>)
+  const hashes = new PackageHashCache({
     records,
     blobs,
     hasher: new PackageHasher(),
@@ -131,10 +131,10 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
     log,
   })
   const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
-  const removal = new ItemRemoval({ itemRecords, holds, pins })
+  const removal = new ItemRemover({ itemRecords, holds, pins })
   const common = { inventory, holds, observer: metrics.storage, log }
-  const orphans = new OrphanSweep({ ...common, blobs })
-  const evictor = new Evictor({ ...common, usage, pins, removal, orphans, shutdown })
+  const orphans = new OrphanBlobSweeper({ ...common, blobs })
+  const evictor = new CacheEvictor({ ...common, usage, pins, removal, orphans, shutdown })
   space.ledger.setEvictor((options) => evictor.evict(options), derived)
   return {
     blobs,
@@ -163,12 +163,15 @@ async function findStateLock({ dataDir, stateDir }: Config): Promise<string | fa
 }
 
 /** A sealed mirror without a bucket evicts nothing, because only operators can add files to it. */
-function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts, dataDirectory: DataDirectory): Space {
+function createSpace(
+  { config, metrics, wrapBlobs, shutdown, log }: StorageParts,
+  dataDirectory: DataDirectory,
+): DiskSpaceMonitor {
   const { maxSize, minFree } = config.archives
   const keepsAll = config.mode === 'sealed' && config.shared === undefined
   if (keepsAll && minFree !== undefined)
     log.warn('a single sealed mirror ignores archives.minFree, so an import can fill the disk; monitor its free space')
-  const space = new Space({
+  const space = new DiskSpaceMonitor({
     blobs: wrapBlobs?.(dataDirectory.blobs) ?? dataDirectory.blobs,
     limits: keepsAll ? { maxSize: undefined, minFree: undefined } : { maxSize, minFree },
     diskFree: () => dataDirectory.freeBytes(),

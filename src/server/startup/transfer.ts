@@ -1,20 +1,20 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { unpackTar } from '../../base/files/tar.ts'
+import { readTarEntries } from '../../base/files/tar.ts'
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
 import { formatItemName, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import type { Operations } from '../admin/operations.ts'
-import { importName, versionOf } from '../cache/inventory/import-times.ts'
+import type { AdminOperations } from '../admin/operations.ts'
+import { stripPlatformFromName, toImportUsageKey } from '../cache/inventory/import-times.ts'
 import { spoolImport } from '../cache/space/import-spool.ts'
-import type { Restoration } from '../operations/maintenance/restoration.ts'
-import { Export } from '../operations/transfer/export.ts'
-import { Import } from '../operations/transfer/import.ts'
-import { ImportReview } from '../operations/transfer/import-review.ts'
-import { damagedTar, MirrorDirectoryImport } from '../operations/transfer/mirror-directory-import.ts'
-import type { Wanted } from '../operations/wanted/wanted.ts'
-import { packDirectory, unpackDirectory } from '../store/disk/directory-archive.ts'
-import type { Mirror } from './assemble-mirror.ts'
-import { prepareVerification } from './signed-export.ts'
+import type { LostFileRestorer } from '../operations/maintenance/restoration.ts'
+import { CacheExporter } from '../operations/transfer/export.ts'
+import { CacheImporter } from '../operations/transfer/import.ts'
+import { ImportImpactReporter } from '../operations/transfer/import-review.ts'
+import { damagedTarError, MirrorDirectoryImporter } from '../operations/transfer/mirror-directory-import.ts'
+import type { WantedListTracker } from '../operations/wanted/wanted.ts'
+import { packExportArchive, unpackExportArchive } from '../store/disk/directory-archive.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
+import { prepareExportVerification } from './signed-export.ts'
 
 /** How long an import waits for an in-house origin's list. */
 const LIST_WAIT_MS = 10_000
@@ -23,10 +23,10 @@ const INVENTORY_MS = 40_000
 /** How long an import waits for its time to be saved. After that, saving continues in the background. */
 const SAVE_MS = 10_000
 
-export function createTransfer(
-  mirror: Mirror,
-  { wanted, restoration }: { readonly wanted: Wanted; readonly restoration: Restoration },
-): Pick<Operations, 'export' | 'import'> & { readonly isImporting: () => boolean } {
+export function createExportImportOperations(
+  mirror: AssembledMirror,
+  { wanted, restoration }: { readonly wanted: WantedListTracker; readonly restoration: LostFileRestorer },
+): Pick<AdminOperations, 'export' | 'import'> & { readonly isImporting: () => boolean } {
   const { config, state, inventory, inHouse, fleet, access, git, shutdown } = mirror
   const parts = {
     ...mirror,
@@ -51,30 +51,30 @@ export function createTransfer(
   const runImport = async (archive: AsyncIterable<Uint8Array>, layout: 'export' | 'mirror', signal: AbortSignal) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
-    const review = new ImportReview({ ...parts, records: state.records, listAvailable }, signal)
+    const review = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
     const { exports, directories } = createImports(mirror, review)
     const items = await (layout === 'export'
       ? exports.importArchive(mirror.view, archive, signal)
-      : directories.importFiles(mirror.view, unpackTar(archive, damagedTar), signal))
+      : directories.importFiles(mirror.view, readTarEntries(archive, damagedTarError), signal))
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
     return { items, ...(await review.finish(items)) }
   }
   return {
     isImporting: () => runningImports > 0,
-    export: new Export({
+    export: new CacheExporter({
       ...parts,
       fleet: fleet?.inventory,
       sharedPins: fleet?.pins,
       listPublished: inHouse.listPublished,
       restorer: restoration,
       findReleaseDate: (id) => access.findReleaseDate(id),
-      pack: packDirectory,
+      pack: packExportArchive,
     }),
     import: {
       async importArchive(archive, leaving, { layout, signature, onVerified }) {
         const signal = AbortSignal.any([leaving, shutdown])
-        const verify = await prepareVerification(config, { layout, signature }, new Date(mirror.now()))
+        const verify = await prepareExportVerification(config, { layout, signature }, new Date(mirror.now()))
         if (verify === undefined) return await runImport(archive, layout, signal)
         // The copy is what is verified and imported, so that the source cannot change in between.
         await using copy = await spoolImport(archive, spoolParts, signal)
@@ -89,30 +89,30 @@ export function createTransfer(
 /**
  * Creates the importers for one export or `providers mirror` directory. A reload can change the next import's limits.
  */
-function createImports(mirror: Mirror, review: ImportReview) {
+function createImports(mirror: AssembledMirror, review: ImportImpactReporter) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
     await inHouse.assertImportable(item)
-    mirror.usage.touch(importName(versionOf(formatItemName(item))), 0)
+    mirror.usage.touch(toImportUsageKey(stripPlatformFromName(formatItemName(item))), 0)
     await review.beforeVersion(item)
   }
-  const exports = new Import({
+  const exports = new CacheImporter({
     ...mirror,
     beforeVersion,
     repositories: git && {
       async import(address, bundle) {
-        mirror.usage.touch(importName(formatRepositoryAddress(address)), 0)
+        mirror.usage.touch(toImportUsageKey(formatRepositoryAddress(address)), 0)
         await review.beforeRefs(formatRepositoryAddress(address))
         return await git.operations.import(address, bundle)
       },
     },
     recordReleaseDate: (...date) => access.recordReleaseDate(...date),
     lacksReleaseDate: (id) => access.lacksReleaseDate(id),
-    unpack: unpackDirectory,
+    unpack: unpackExportArchive,
   })
   const maxArchiveBytes = config.archives.maxArchiveSize
   return {
     exports,
-    directories: new MirrorDirectoryImport({ ...mirror, beforeVersion, readLockFile, maxArchiveBytes }),
+    directories: new MirrorDirectoryImporter({ ...mirror, beforeVersion, readLockFile, maxArchiveBytes }),
   }
 }

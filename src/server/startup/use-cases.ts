@@ -1,27 +1,27 @@
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findUnsafety } from '../../terraform/verify/package-safety.ts'
-import { ModuleArchives } from '../mirror/modules/module-archives.ts'
-import { ModuleFetches } from '../mirror/modules/module-fetch.ts'
-import { ModuleLists } from '../mirror/modules/module-lists.ts'
+import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
+import { ModuleArchiveCache } from '../mirror/modules/module-archives.ts'
+import { ModuleFetcher } from '../mirror/modules/module-fetch.ts'
+import { ModuleVersionLists } from '../mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../mirror/modules/module-recorder.ts'
-import { Modules } from '../mirror/modules/modules.ts'
-import type { OriginListsParts } from '../mirror/origin-lists.ts'
-import { Archives } from '../mirror/providers/archives.ts'
-import { DownloadDocuments } from '../mirror/providers/download-documents.ts'
-import { ProviderLists } from '../mirror/providers/provider-lists.ts'
-import { Providers } from '../mirror/providers/providers.ts'
-import { ReleaseReplacement } from '../mirror/providers/release-replacement.ts'
-import { Releases } from '../mirror/providers/releases.ts'
-import { UncompressedArchives } from '../mirror/providers/uncompressed-archives.ts'
-import { VersionDetails } from '../mirror/providers/version-details.ts'
-import { SINGLE_MIRROR } from '../mirror/single-mirror.ts'
-import type { Kinds } from '../operations/kinds/kind.ts'
-import { createModuleKind } from '../operations/kinds/module/module-kind.ts'
-import { createProviderKind } from '../operations/kinds/provider/provider-kind.ts'
+import { ModuleService } from '../mirror/modules/modules.ts'
+import type { VersionListCacheParts } from '../mirror/origin-lists.ts'
+import { ArchiveCache } from '../mirror/providers/archives.ts'
+import { DownloadMetadataReader } from '../mirror/providers/download-documents.ts'
+import { ProviderVersionLists } from '../mirror/providers/provider-lists.ts'
+import { ProviderService } from '../mirror/providers/providers.ts'
+import { ReleaseReplacer } from '../mirror/providers/release-replacement.ts'
+import { ReleaseCache } from '../mirror/providers/releases.ts'
+import { UncompressedArchiveCache } from '../mirror/providers/uncompressed-archives.ts'
+import { VersionDetailsCache } from '../mirror/providers/version-details.ts'
+import { NO_OP_FLEET } from '../mirror/single-mirror.ts'
+import type { OperationsByKind } from '../operations/kinds/kind.ts'
+import { createModuleOperations } from '../operations/kinds/module/module-kind.ts'
+import { createProviderOperations } from '../operations/kinds/provider/provider-kind.ts'
 import { openPackedModule } from '../upstream/module-source/packed-module.ts'
-import type { Fleet } from './fleet.ts'
-import type { Foundation } from './foundation.ts'
-import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
+import type { FleetServices } from './fleet.ts'
+import type { MirrorInfrastructure } from './foundation.ts'
+import { findOriginConfig, getModuleSizeLimits } from './origin-upstreams.ts'
 
 /** How long a request waits for an origin before it gets the cached response. */
 const GRACE_MS = 1_500
@@ -37,45 +37,50 @@ const MIN_REFRESH_MS = 7_500
 /** Reading a directory is cheap, and people expect a new file to appear immediately. */
 const IN_HOUSE_FRESH_MS = 2_000
 
-type OnList = NonNullable<OriginListsParts['onList']>
+type OnList = NonNullable<VersionListCacheParts['onList']>
 
-export type UseCases = Awaited<ReturnType<typeof createUseCases>>
+export type MirrorUseCases = Awaited<ReturnType<typeof createMirrorUseCases>>
 
 /** Creates the use cases of providers and modules. `onList` learns of each new version list. */
-export async function createUseCases(infrastructure: Foundation, onList: OnList) {
+export async function createMirrorUseCases(infrastructure: MirrorInfrastructure, onList: OnList) {
   const { config, sharedStore, sources, workspaces } = infrastructure
   // Only a fleet loads the code for buckets.
-  const fleet: Fleet | undefined =
-    sharedStore && (await import('./fleet.ts')).createFleet(sharedStore, infrastructure, () => providers.releases)
+  const fleet: FleetServices | undefined =
+    sharedStore &&
+    (await import('./fleet.ts')).createFleetServices(sharedStore, infrastructure, () => providers.releases)
   const lists = listsParts(infrastructure, onList)
-  const providers = createProviders(infrastructure, lists, fleet ?? SINGLE_MIRROR)
-  const modules = createModules(infrastructure, lists, fleet ?? SINGLE_MIRROR)
-  const kinds: Kinds = {
-    provider: createProviderKind({
+  const providers = createProviders(infrastructure, lists, fleet ?? NO_OP_FLEET)
+  const modules = createModules(infrastructure, lists, fleet ?? NO_OP_FLEET)
+  const kinds: OperationsByKind = {
+    provider: createProviderOperations({
       ...infrastructure,
       ...providers,
       upstreamFor: sources.providers,
       maxArchiveBytes: () => config.archives.maxArchiveSize,
     }),
-    module: createModuleKind({
+    module: createModuleOperations({
       ...infrastructure,
       ...modules,
       upstreamFor: sources.modules,
       openPackedModule: (packed, signal) =>
-        openPackedModule(packed, { workspaces, limits: moduleLimits(config) }, signal),
+        openPackedModule(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
     }),
   }
   return { ...providers, ...modules, kinds, fleet }
 }
 
-function createProviders(infrastructure: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
+function createProviders(
+  infrastructure: MirrorInfrastructure,
+  lists: VersionListCacheParts,
+  fleet: FleetServices | typeof NO_OP_FLEET,
+) {
   const { config, dataDirectory, blobs, holds, providerStore, hashes, removal, usage } = infrastructure
   const { sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = { providerStore, sources, upstreamFor: sources.providers, hashes, log }
   const fetching = { ...common, holds, blobs, observer: metrics.verification, clientWork, shutdown, now }
-  const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet.providerVersions })
-  const replacement = new ReleaseReplacement({ providerStore, records: dataDirectory.records, removal, log })
-  const releases = new Releases({
+  const providerLists = new ProviderVersionLists({ ...lists, ...common, fleet: fleet.providerVersions })
+  const replacement = new ReleaseReplacer({ providerStore, records: dataDirectory.records, removal, log })
+  const releases = new ReleaseCache({
     ...fetching,
     lists: providerLists,
     rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
@@ -84,39 +89,51 @@ function createProviders(infrastructure: Foundation, lists: OriginListsParts, fl
     fleet: fleet.releases,
     freshness: lists.freshness,
   })
-  const archives = new Archives({
+  const archives = new ArchiveCache({
     ...fetching,
     releases,
     fleet: fleet.archives,
-    findUnsafeEntry: findUnsafety,
+    findUnsafeEntry: findZipSafetyProblem,
     delivery: config.archives.delivery,
   })
-  const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
-  const details = new VersionDetails({ ...lists, ...common, lists: providerLists })
-  const providers = new Providers({ ...common, lists: providerLists, releases, archives, downloads, details, usage })
+  const downloads = new DownloadMetadataReader({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
+  const details = new VersionDetailsCache({ ...lists, ...common, lists: providerLists })
+  const providers = new ProviderService({
+    ...common,
+    lists: providerLists,
+    releases,
+    archives,
+    downloads,
+    details,
+    usage,
+  })
   const maxArchiveBytes = () => config.archives.maxArchiveSize
   const uncompressed = config.archives.uncompressed
-    ? new UncompressedArchives({ ...infrastructure, providers, maxArchiveBytes })
+    ? new UncompressedArchiveCache({ ...infrastructure, providers, maxArchiveBytes })
     : undefined
   return { providers, uncompressed, providerLists, releases, replacement, archives }
 }
 
-function createModules(infrastructure: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
+function createModules(
+  infrastructure: MirrorInfrastructure,
+  lists: VersionListCacheParts,
+  fleet: FleetServices | typeof NO_OP_FLEET,
+) {
   const { blobs, holds, moduleStore, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = { moduleStore, sources, upstreamFor: sources.modules, blobs, fleet: fleet.modules, now, log }
-  const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet.moduleVersions })
+  const moduleLists = new ModuleVersionLists({ ...lists, ...common, fleet: fleet.moduleVersions })
   const moduleRecorder = new ModuleRecorder({ ...common, holds })
   const observer = metrics.verification
-  const fetches = new ModuleFetches({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
-  const moduleArchives = new ModuleArchives({ ...common, fetches, freshness: lists.freshness, clientWork })
-  const modules = new Modules({ lists: moduleLists, archives: moduleArchives, usage, sources })
+  const fetches = new ModuleFetcher({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
+  const moduleArchives = new ModuleArchiveCache({ ...common, fetches, freshness: lists.freshness, clientWork })
+  const modules = new ModuleService({ lists: moduleLists, archives: moduleArchives, usage, sources })
   return { modules, moduleLists, moduleArchives, moduleRecorder }
 }
 
 function listsParts(
-  { config, dataDirectory, origins, clientWork, staleAfterMs, shutdown, now, log }: Foundation,
+  { config, dataDirectory, origins, clientWork, staleAfterMs, shutdown, now, log }: MirrorInfrastructure,
   onList: OnList,
-): OriginListsParts {
+): VersionListCacheParts {
   return {
     cache: dataDirectory.metadata,
     freshness: (hostname?: Hostname) => {

@@ -11,7 +11,7 @@ const SERVER_V8_FLAGS = [
 ]
 
 /** Call it after startup, because V8 then rejects the precompiled code of Node.js modules that are not loaded yet. */
-export function keepServerSmall(): void {
+export function applyLowMemoryV8Flags(): void {
   if (!process.versions.node.startsWith('24.')) return
   process.getBuiltinModule('node:v8').setFlagsFromString(SERVER_V8_FLAGS.join(' '))
 }

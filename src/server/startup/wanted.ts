@@ -1,16 +1,16 @@
 import { isMirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import { lacksDirectory } from '../operations/wanted/lacks-directory.ts'
-import { WantedRecord } from '../operations/wanted/want.ts'
-import { Wanted, type WantedStore } from '../operations/wanted/wanted.ts'
+import { cachedRefLacksDirectory } from '../operations/wanted/lacks-directory.ts'
+import { StoredWantedList } from '../operations/wanted/want.ts'
+import { type WantedListStore, WantedListTracker } from '../operations/wanted/wanted.ts'
 import type { RecordStore } from '../store/record-store.ts'
-import type { Mirror } from './assemble-mirror.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 
 const KEY = ['wanted']
 
 /** Opens the wanted list, in the state directory or in a fleet's bucket. The caller closes the result. */
-export function openWanted({
+export function openWantedList({
   config,
   fleet,
   state,
@@ -21,8 +21,8 @@ export function openWanted({
   view,
   now,
   log,
-}: Mirror): Wanted {
-  return new Wanted({
+}: AssembledMirror): WantedListTracker {
+  return new WantedListTracker({
     store: fleet?.wanted ?? createLocalStore(state.records),
     async listCached(signal) {
       const { items, copies } = await listContents(signal)
@@ -32,7 +32,7 @@ export function openWanted({
       const address = parseRepositoryName(name)
       try {
         if (!(await git?.repositories.hasRef(view, address, ref, signal))) return false
-        return !(await lacksDirectory(git?.operations, { address, ref, directory }, signal))
+        return !(await cachedRefLacksDirectory(git?.operations, { address, ref, directory }, signal))
       } catch (error) {
         if (isGone(error)) return false
         throw error
@@ -51,9 +51,9 @@ function isGone(error: unknown): boolean {
   return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND')
 }
 
-function createLocalStore(records: RecordStore): WantedStore {
+function createLocalStore(records: RecordStore): WantedListStore {
   return async (change) => {
-    const stored = WantedRecord.safeParse(await records.get(KEY)).data?.wants ?? []
+    const stored = StoredWantedList.safeParse(await records.get(KEY)).data?.wants ?? []
     const wants = change(stored)
     if (wants !== undefined) await records.put(KEY, { wants })
     return wants ?? stored

@@ -6,17 +6,17 @@ const MIN_BYTES_PER_SECOND = 100_000
 const MAX_CREDIT_MS = 15_000
 
 /** One client that a blob is sent to. Dispose of it when the transfer ends. */
-export interface BlobClient extends Disposable {
+export interface BlobDownloadClient extends Disposable {
   sent(bytes: number): void
 }
 
 /** The clients behind one hold, and whether they keep up with the minimum rate. */
-export class BlobClients {
+export class SlowClientTracker {
   /** Each byte moves `dueAt`, the time from which the client counts as slow. */
   readonly #clients = new Set<{ dueAt: number; readonly drop: (reason: MirrorError) => void }>()
 
   /** `drop` must end the transfer. */
-  add(drop: (reason: MirrorError) => void): BlobClient {
+  add(drop: (reason: MirrorError) => void): BlobDownloadClient {
     const client = { dueAt: performance.now() + MAX_CREDIT_MS, drop }
     this.#clients.add(client)
     return {

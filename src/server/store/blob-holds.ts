@@ -1,12 +1,12 @@
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../base/log.ts'
-import { BlobClients } from './blob-clients.ts'
+import { SlowClientTracker } from './blob-clients.ts'
 import type { BlobStore } from './blob-store.ts'
 
 interface Hold {
   /** `recording`: a record is about to refer to the blob. */
   readonly purpose: 'reading' | 'recording'
-  readonly clients: BlobClients
+  readonly clients: SlowClientTracker
 }
 
 interface Deletion {
@@ -16,7 +16,7 @@ interface Deletion {
   readonly deleteRecord?: () => Promise<void>
 }
 
-export interface BlobHoldsParts {
+export interface BlobHoldTrackerParts {
   readonly blobs: Pick<BlobStore, 'stat' | 'delete'>
   /** True if a record refers to the blob, or may do so. */
   readonly isReferenced: (digest: string) => boolean
@@ -28,15 +28,15 @@ export interface BlobHoldsParts {
 }
 
 /** Knows which blobs are in use, and is the only code that deletes any. Methods throw MirrorError `STORAGE_FAILED`. */
-export class BlobHolds {
-  readonly #parts: BlobHoldsParts
+export class BlobHoldTracker {
+  readonly #parts: BlobHoldTrackerParts
   readonly #holds = new Map<string, Set<Hold>>()
   /** No hold begins during a deletion. */
-  readonly #locks = new SerialByKey()
+  readonly #locks = new KeyedMutex()
   /** Blobs to delete when their last hold ends, unless a record refers to them by then. */
   readonly #provisional = new Set<string>()
 
-  constructor(parts: BlobHoldsParts) {
+  constructor(parts: BlobHoldTrackerParts) {
     this.#parts = parts
   }
 
@@ -44,7 +44,7 @@ export class BlobHolds {
    * Protects a blob until the result is disposed of. To write a record, hold its blobs before storing or looking for
    * them. A new blob that gets no record, for example because it was rejected, is deleted afterward.
    */
-  async hold(digest: string, purpose: Hold['purpose'], clients = new BlobClients()): Promise<AsyncDisposable> {
+  async hold(digest: string, purpose: Hold['purpose'], clients = new SlowClientTracker()): Promise<AsyncDisposable> {
     using _lock = await this.#locks.lock(digest)
     if (purpose === 'recording' && (await this.#parts.blobs.stat(digest)) === undefined) this.#provisional.add(digest)
     const hold = { purpose, clients }

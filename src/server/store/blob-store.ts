@@ -1,4 +1,4 @@
-import type { BlobClients } from './blob-clients.ts'
+import type { SlowClientTracker } from './blob-clients.ts'
 
 /** Stores bytes under their SHA-256. Independent of Terraform. One conformance suite tests every implementation. */
 
@@ -17,7 +17,7 @@ export interface BlobStat {
 /** Reads bytes by their position. The opener disposes of it. */
 export interface BlobReader extends AsyncDisposable {
   /** Set if this reader keeps the blob from eviction. Whoever sends its bytes to a client adds that client. */
-  readonly clients?: BlobClients | undefined
+  readonly clients?: SlowClientTracker | undefined
   /**
    * Reads up to `length` bytes at `position` into `buffer` from its start; returns the count, 0 at the end.
    * @throws MirrorError `STORAGE_FAILED`
@@ -96,7 +96,7 @@ export interface BlobStore {
 }
 
 /** Unlike `stat`, this also notices damage that left the size unchanged. @throws MirrorError `STORAGE_FAILED` */
-export async function isIntact(blobs: Pick<BlobStore, 'open'>, digest: string): Promise<boolean> {
+export async function isBlobIntact(blobs: Pick<BlobStore, 'open'>, digest: string): Promise<boolean> {
   await using blob = await blobs.open(digest)
   return blob !== undefined
 }
@@ -107,7 +107,7 @@ const CHUNK_BYTES = 256 * 1024
  * Reads a blob, or a range of it. The caller disposes of the reader.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function* blobBytes(
+export async function* readBlobChunks(
   blob: BlobReader,
   start = 0,
   end = Infinity,

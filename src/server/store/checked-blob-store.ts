@@ -3,17 +3,17 @@ import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
 import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from './blob-store.ts'
-import { sha256 } from './digest.ts'
-import { WrappedIncomingBlob } from './wrapped-incoming-blob.ts'
+import { sha256Hex } from './digest.ts'
+import { IncomingBlobDecorator } from './wrapped-incoming-blob.ts'
 
-const EMPTY_DIGEST = sha256(new Uint8Array())
+const EMPTY_DIGEST = sha256Hex(new Uint8Array())
 const SLICE_BYTES = 1024 * 1024
 /** Hashing this much takes a fraction of a millisecond, so requests are not delayed. */
 const SMALL_SLICE_BYTES = 128 * 1024
 const MAX_CHECKS = 2
 const MAX_TRIES = 3
 
-export interface CheckedBlobStoreOptions {
+export interface VerifyingBlobStoreOptions {
   /** After this time, a blob is hashed again before its next use. */
   readonly recheckAfterMs: Reloadable<number>
   /** A monotonic clock, in milliseconds. */
@@ -23,7 +23,7 @@ export interface CheckedBlobStoreOptions {
 }
 
 /** The result of hashing a blob again. */
-export type Recheck =
+export type BlobRecheckResult =
   | { readonly verdict: 'sound'; readonly size: number }
   | { readonly verdict: 'missing' }
   /** `actual` is the digest of the damaged bytes. */
@@ -41,14 +41,14 @@ interface Check {
  * Blobs written through this store were hashed during the write, and count as checked. An I/O error does not prove
  * damage, so it is thrown and the blob stays.
  */
-export class CheckedBlobStore implements BlobStore {
+export class VerifyingBlobStore implements BlobStore {
   readonly #inner: BlobStore
-  readonly #options: CheckedBlobStoreOptions
+  readonly #options: VerifyingBlobStoreOptions
   readonly #checks = new Map<string, Check>()
   readonly #running = new Map<string, Promise<BlobStat | undefined>>()
   readonly #limit = new ConcurrencyLimit(MAX_CHECKS)
 
-  constructor(inner: BlobStore, options: CheckedBlobStoreOptions) {
+  constructor(inner: BlobStore, options: VerifyingBlobStoreOptions) {
     this.#inner = inner
     this.#options = options
   }
@@ -59,7 +59,7 @@ export class CheckedBlobStore implements BlobStore {
   }
 
   async put(bytes: Uint8Array): Promise<BlobStat> {
-    return this.#commit(sha256(bytes), () => this.#inner.put(bytes))
+    return this.#commit(sha256Hex(bytes), () => this.#inner.put(bytes))
   }
 
   /** Undefined also if the size shows that the blob is damaged. */
@@ -102,7 +102,7 @@ export class CheckedBlobStore implements BlobStore {
    * the check. Clients that need the blob meanwhile do not wait.
    * @throws MirrorError `STORAGE_FAILED`; the errors of `onBytes`
    */
-  async recheck(digest: string, onBytes: (count: number) => Promise<void>): Promise<Recheck> {
+  async recheck(digest: string, onBytes: (count: number) => Promise<void>): Promise<BlobRecheckResult> {
     const found = await this.#verifyOrQuarantine(digest, onBytes)
     if (found === undefined) return { verdict: 'missing' }
     if ('actual' in found) return { verdict: 'damaged', ...found }
@@ -203,7 +203,7 @@ export class CheckedBlobStore implements BlobStore {
   }
 }
 
-class CheckedIncomingBlob extends WrappedIncomingBlob {
+class CheckedIncomingBlob extends IncomingBlobDecorator {
   readonly #commit: () => Promise<BlobStat>
 
   constructor(inner: IncomingBlob, commit: () => Promise<BlobStat>) {

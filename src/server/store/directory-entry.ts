@@ -2,7 +2,7 @@ import { MirrorError } from '../../base/errors.ts'
 import type { RecordKey } from './record-store.ts'
 
 /** A record or a blob in an export. */
-export type DirectoryEntry =
+export type ExportEntry =
   | { readonly kind: 'record'; readonly key: RecordKey; readonly document: unknown }
   | {
       readonly kind: 'blob'
@@ -14,7 +14,7 @@ export type DirectoryEntry =
     }
 
 /** The file is not an export, or is incomplete. */
-export function invalidExport(reason: string, cause?: unknown): MirrorError<'REQUEST_INVALID'> {
+export function invalidExportError(reason: string, cause?: unknown): MirrorError<'REQUEST_INVALID'> {
   const problem = `this is not a complete export of a mirror: ${reason}`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
@@ -23,7 +23,7 @@ export function invalidExport(reason: string, cause?: unknown): MirrorError<'REQ
  * The file may be intact, but cannot be imported in this form. `reason` ends with the remedy. The `import` command
  * recognizes the start of the message.
  */
-export function unsupportedFile(reason: string): MirrorError<'REQUEST_INVALID'> {
+export function unsupportedImportFileError(reason: string): MirrorError<'REQUEST_INVALID'> {
   const problem = `cannot import this file: ${reason}`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }

@@ -1,17 +1,17 @@
-import { BlobClients } from './blob-clients.ts'
-import type { BlobHolds } from './blob-holds.ts'
+import { SlowClientTracker } from './blob-clients.ts'
+import type { BlobHoldTracker } from './blob-holds.ts'
 import type { BlobReader, BlobStat, BlobStore, IncomingBlob, OpenBlob } from './blob-store.ts'
-import { WrappedIncomingBlob } from './wrapped-incoming-blob.ts'
+import { IncomingBlobDecorator } from './wrapped-incoming-blob.ts'
 
 /**
  * A blob store that holds every blob in use: open blobs, local files, and new blobs until they and all their followers
  * are disposed of. `delete` leaves a blob that a record needs.
  */
-export class HoldingBlobStore implements BlobStore {
+export class EvictionSafeBlobStore implements BlobStore {
   readonly #inner: BlobStore
-  readonly #holds: BlobHolds
+  readonly #holds: BlobHoldTracker
 
-  constructor(inner: BlobStore, holds: BlobHolds) {
+  constructor(inner: BlobStore, holds: BlobHoldTracker) {
     this.#inner = inner
     this.#holds = holds
   }
@@ -30,7 +30,7 @@ export class HoldingBlobStore implements BlobStore {
 
   async open(digest: string): Promise<OpenBlob | undefined> {
     await using stack = new AsyncDisposableStack()
-    const clients = new BlobClients()
+    const clients = new SlowClientTracker()
     stack.use(await this.#holds.hold(digest, 'reading', clients))
     const blob = stack.use(await this.#inner.open(digest))
     if (blob === undefined) return undefined
@@ -63,15 +63,15 @@ export class HoldingBlobStore implements BlobStore {
   }
 }
 
-class HeldIncomingBlob extends WrappedIncomingBlob {
-  readonly #holds: BlobHolds
-  readonly #clients = new BlobClients()
+class HeldIncomingBlob extends IncomingBlobDecorator {
+  readonly #holds: BlobHoldTracker
+  readonly #clients = new SlowClientTracker()
   #hold: AsyncDisposable | undefined
   /** This object, until it is disposed of, and all followers. */
   #users = 1
   #disposed = false
 
-  constructor(inner: IncomingBlob, holds: BlobHolds) {
+  constructor(inner: IncomingBlob, holds: BlobHoldTracker) {
     super(inner)
     this.#holds = holds
   }

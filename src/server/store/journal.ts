@@ -4,7 +4,7 @@
  */
 
 /** What an entry survives once `append` resolves. `durable`: a power failure. `written`: only a process crash. */
-export type Durability = 'durable' | 'written'
+export type JournalDurability = 'durable' | 'written'
 
 /** Entries in order. The opener disposes of it, which waits for unfinished writes. */
 export interface Journal extends AsyncDisposable {
@@ -13,7 +13,7 @@ export interface Journal extends AsyncDisposable {
    * all earlier entries, but not this entry.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  append(entry: unknown, durability?: Durability): Promise<void>
+  append(entry: unknown, durability?: JournalDurability): Promise<void>
   /**
    * Yields all entries whose `append` has resolved, in order. An incomplete last entry, left by a crash, is ignored.
    * Damaged entries are logged, skipped, and reported to `onDamage`.

@@ -2,18 +2,18 @@ import type { EventEmitter } from 'node:events'
 import { Keyv, type KeyvStorageAdapter } from 'keyv'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../base/log.ts'
 import type { MetadataCache } from './metadata-cache.ts'
 
 const WARN_EVERY_MS = 60_000
 
 /** A storage adapter of Keyv that takes values as they are and does not enforce freshness. */
-export type MetadataStorage = Omit<KeyvStorageAdapter, keyof EventEmitter> & EventEmitter
+export type MetadataStorageAdapter = Omit<KeyvStorageAdapter, keyof EventEmitter> & EventEmitter
 
 export interface KeyvMetadataCacheOptions {
   /** Where entries are stored. */
-  readonly store: MetadataStorage
+  readonly store: MetadataStorageAdapter
   readonly log: Log
   /** Entries kept in memory; 5,000 if not given. */
   readonly maxEntries?: number
@@ -33,7 +33,7 @@ export class KeyvMetadataCache implements MetadataCache {
   readonly #reads = new Map<string, Promise<unknown>>()
   /** An entry can have megabytes. */
   readonly #reading = new ConcurrencyLimit(4)
-  readonly #writes = new SerialByKey()
+  readonly #writes = new KeyedMutex()
   #warnedAtMs = Number.NEGATIVE_INFINITY
   #unreported = 0
 

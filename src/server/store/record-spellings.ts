@@ -4,7 +4,7 @@ import type { RecordKey, RecordStore } from './record-store.ts'
  * Finds the stored keys that equal `key` once `fold` has normalized each name, for example to lowercase. The first
  * `fixed` names must match exactly.
  */
-export async function findSpellings(
+export async function findRecordKeyVariants(
   records: Pick<RecordStore, 'children'>,
   key: RecordKey,
   { fixed, fold }: { readonly fixed: number; readonly fold: (name: string) => string },

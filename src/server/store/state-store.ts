@@ -3,7 +3,7 @@ import type { Journal } from './journal.ts'
 import type { RecordStore } from './record-store.ts'
 
 /** Stores the state of this instance, which is never shared. One conformance suite tests every implementation. */
-export interface StateStore {
+export interface InstanceStateStore {
   readonly records: RecordStore
   /**
    * Opens or creates a journal. Callers that have it open see the same entries, and each disposes of its own handle. A

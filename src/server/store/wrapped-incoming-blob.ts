@@ -1,7 +1,7 @@
 import type { BlobReader, BlobStat, IncomingBlob } from './blob-store.ts'
 
 /** Forwards every call to `inner`. Stores that wrap another store override the methods that they extend. */
-export abstract class WrappedIncomingBlob implements IncomingBlob {
+export abstract class IncomingBlobDecorator implements IncomingBlob {
   protected readonly inner: IncomingBlob
 
   constructor(inner: IncomingBlob) {

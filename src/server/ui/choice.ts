@@ -1,8 +1,8 @@
 import { html } from 'hono/html'
-import type { Markup } from './code-block.ts'
+import type { HtmlMarkup } from './code-block.ts'
 
 /** Radio buttons that select which parts of the page are shown. Works without JavaScript. */
-export interface Choice {
+export interface RadioGroup {
   /** Name of the radio buttons, and of the attribute `data-NAME` of the parts. */
   readonly name: string
   readonly legend: string
@@ -10,7 +10,7 @@ export interface Choice {
   readonly options: readonly { readonly value: string; readonly label: string }[]
 }
 
-export function choiceButtons({ name, legend, options }: Choice): Markup {
+export function renderRadioGroup({ name, legend, options }: RadioGroup): HtmlMarkup {
   return html`<fieldset class="choice">
 <legend>${legend}</legend>
 <div class="options">${options.map(
@@ -21,7 +21,7 @@ export function choiceButtons({ name, legend, options }: Choice): Markup {
 }
 
 /** Style that hides the parts of the other options. Browsers without `:has()` show all parts. */
-export function choiceStyle(choices: readonly Choice[]): string {
+export function buildRadioGroupCss(choices: readonly RadioGroup[]): string {
   const rules = choices.flatMap(({ name, options }) =>
     options.map(
       ({ value }) => `body:has(#${name}-${value}:checked) [data-${name}]:not([data-${name}="${value}"]){display:none}`,

@@ -1,12 +1,12 @@
 import { html } from 'hono/html'
 import {
-  CLIENTS as CLIENT_FACTS,
   type ClientConfigurationOptions,
   formatClientConfiguration,
+  TERRAFORM_CLIS,
   TOKEN_PLACEHOLDER,
 } from '../../terraform/protocol/client-configuration.ts'
-import { type Choice, choiceButtons } from './choice.ts'
-import { codeBlock, type Markup } from './code-block.ts'
+import { type RadioGroup, renderRadioGroup } from './choice.ts'
+import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
 type Variant = Pick<ClientConfigurationOptions, 'direct'> & {
   readonly value: string
@@ -15,7 +15,7 @@ type Variant = Pick<ClientConfigurationOptions, 'direct'> & {
 }
 
 /** What the instructions for a visitor's machine depend on. */
-export interface ClientSetup {
+export interface SetupInstructionOptions {
   readonly baseUrl: URL
   readonly withToken: boolean
   /** The mirror's own CA, if it has one. */
@@ -23,13 +23,13 @@ export interface ClientSetup {
 }
 
 /** The clients that the page has configurations for. */
-export const CLIENTS = (['terraform', 'tofu'] as const).map((value) => {
-  const { name: label, file } = CLIENT_FACTS[value]
+export const SETUP_PAGE_CLIENTS = (['terraform', 'tofu'] as const).map((value) => {
+  const { name: label, file } = TERRAFORM_CLIS[value]
   return { value, label, file }
 })
 
 /** The variants of the network mirror configuration. */
-export const FORMS: readonly Variant[] = [
+export const NETWORK_MIRROR_VARIANTS: readonly Variant[] = [
   {
     value: 'mirror',
     label: 'Network mirror',
@@ -45,15 +45,15 @@ export const FORMS: readonly Variant[] = [
   },
 ]
 
-export const CLIENT_CHOICE: Choice = { name: 'client', legend: 'Your client', options: CLIENTS }
-export const FORM_CHOICE: Choice = { name: 'form', legend: 'Setup', options: FORMS }
+export const CLIENT_RADIO_GROUP: RadioGroup = { name: 'client', legend: 'Your client', options: SETUP_PAGE_CLIENTS }
+export const SETUP_VARIANT_RADIO_GROUP: RadioGroup = { name: 'form', legend: 'Setup', options: NETWORK_MIRROR_VARIANTS }
 
 const TOKEN_ADVICE = html`<p>Replace each <code>${TOKEN_PLACEHOLDER}</code> with your token, and make the file readable only by you.</p>`
 
 /** The network mirror configurations to copy, for every client and variant. */
-export function clientSection(setup: ClientSetup, origins: readonly string[]): Markup {
-  const blocks = CLIENTS.flatMap((client) =>
-    FORMS.map(({ value, direct }) => {
+export function renderNetworkMirrorSection(setup: SetupInstructionOptions, origins: readonly string[]): HtmlMarkup {
+  const blocks = SETUP_PAGE_CLIENTS.flatMap((client) =>
+    NETWORK_MIRROR_VARIANTS.map(({ value, direct }) => {
       const block = configurationBlock(setup, client, { door: 'mirror', direct, origins })
       return html`<div data-client="${client.value}" data-form="${value}">${block}</div>`
     }),
@@ -62,8 +62,8 @@ export function clientSection(setup: ClientSetup, origins: readonly string[]): M
 <h2 id="configure">Start with providers</h2>
 <div class="content">
 <p>A network mirror needs no extra software. Put this into the client’s own configuration, not into your <code>.tf</code> files${setup.caPem && html`, and <a href="#trust">trust the mirror’s certificate</a>`}. Source addresses stay as they are.</p>
-<div class="choices">${choiceButtons(CLIENT_CHOICE)}${choiceButtons(FORM_CHOICE)}</div>
-${FORMS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
+<div class="choices">${renderRadioGroup(CLIENT_RADIO_GROUP)}${renderRadioGroup(SETUP_VARIANT_RADIO_GROUP)}</div>
+${NETWORK_MIRROR_VARIANTS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
 ${blocks}
 ${setup.withToken && TOKEN_ADVICE}
 <p class="note">Keep the trailing slash in each URL. Without it, clients drop the last segment of the path.</p>
@@ -72,12 +72,12 @@ ${setup.withToken && TOKEN_ADVICE}
 }
 
 /** The `host` blocks to copy, for every client. */
-export function hostSection(setup: ClientSetup, origins: readonly string[]): Markup {
+export function renderHostBlocksSection(setup: SetupInstructionOptions, origins: readonly string[]): HtmlMarkup {
   return html`<section aria-labelledby="host">
 <h2 id="host">Fallback: modules without exec</h2>
 <div class="content">
 <p>Use <code>host</code> blocks only if you need modules and cannot install <code>terramirror</code>. They replace the network mirror configuration, and cover providers too.</p>
-${CLIENTS.map((client) => html`<div data-client="${client.value}">${configurationBlock(setup, client, { door: 'host', direct: false, origins })}</div>`)}
+${SETUP_PAGE_CLIENTS.map((client) => html`<div data-client="${client.value}">${configurationBlock(setup, client, { door: 'host', direct: false, origins })}</div>`)}
 ${setup.withToken && TOKEN_ADVICE}
 </div>
 </section>`
@@ -85,11 +85,11 @@ ${setup.withToken && TOKEN_ADVICE}
 
 /** A token is always a placeholder. */
 function configurationBlock(
-  { baseUrl, withToken }: ClientSetup,
-  { value: client, label, file }: (typeof CLIENTS)[number],
+  { baseUrl, withToken }: SetupInstructionOptions,
+  { value: client, label, file }: (typeof SETUP_PAGE_CLIENTS)[number],
   options: Pick<ClientConfigurationOptions, 'door' | 'direct' | 'origins'>,
-): Markup {
+): HtmlMarkup {
   const token = withToken ? TOKEN_PLACEHOLDER : undefined
   const code = formatClientConfiguration({ ...options, client, baseUrl: baseUrl.href, token })
-  return codeBlock({ caption: `${label}${options.door === 'host' ? ' host blocks' : ''} · ${file}`, code })
+  return renderCodeBlock({ caption: `${label}${options.door === 'host' ? ' host blocks' : ''} · ${file}`, code })
 }

@@ -8,10 +8,10 @@ export interface CodeBlock {
 }
 
 /** Markup that is escaped already. */
-export type Markup = ReturnType<typeof html>
+export type HtmlMarkup = ReturnType<typeof html>
 
 /** A block of code under its caption. The button stays hidden without JavaScript; see `script.ts`. */
-export function codeBlock({ caption, code }: CodeBlock): Markup {
+export function renderCodeBlock({ caption, code }: CodeBlock): HtmlMarkup {
   return html`<figure class="code">
 <figcaption><span>${caption}</span><button type="button" hidden aria-label="Copy: ${caption}">Copy</button></figcaption>
 <pre><code>${code.split(/(?<=\n)/).map(line)}</code></pre>
@@ -19,6 +19,6 @@ export function codeBlock({ caption, code }: CodeBlock): Markup {
 }
 
 /** Comments are set in a softer color. */
-function line(text: string): Markup | string {
+function line(text: string): HtmlMarkup | string {
   return /^\s*#/.test(text) ? html`<i>${text}</i>` : text
 }

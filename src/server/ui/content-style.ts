@@ -1,5 +1,5 @@
 /** The styles that the catalog, the manual and the console add to `BASE_CSS`. */
-export const CONTENT_STYLE = `
+export const CONTENT_PAGE_CSS = `
 /* States: a shape and a word, never a color alone */
 .ok, .warn, .bad, .off { font-weight: 600 }
 .ok { color: var(--accent) }

@@ -1,20 +1,24 @@
 import { html } from 'hono/html'
-import type { ErrorDocument } from '../http/responses/error-response.ts'
-import type { Markup } from './code-block.ts'
-import { formatSentence } from './format.ts'
+import type { ErrorResponseBody } from '../http/responses/error-response.ts'
+import type { HtmlMarkup } from './code-block.ts'
+import { formatAsSentence } from './format.ts'
 
 /** A value for an HTML template. Strings are escaped, and false and undefined are left out. */
-export type Content = Markup | string | false | undefined | readonly Content[]
+export type HtmlContent = HtmlMarkup | string | false | undefined | readonly HtmlContent[]
 
-export interface Column<Row> {
+export interface HtmlTableColumn<Row> {
   readonly title: string
-  readonly cell: (row: Row) => Content
+  readonly cell: (row: Row) => HtmlContent
   /** A CSS class, such as `number` or `short`. */
   readonly style?: string
 }
 
 /** A table whose first column names the rows. On narrow screens, each row becomes a card. */
-export function table<Row>(caption: string, rows: readonly Row[], columns: readonly (Column<Row> | false)[]): Markup {
+export function renderHtmlTable<Row>(
+  caption: string,
+  rows: readonly Row[],
+  columns: readonly (HtmlTableColumn<Row> | false)[],
+): HtmlMarkup {
   const shown = columns.filter((column) => column !== false)
   const cells = (row: Row) =>
     shown.map(({ title, cell, style }, index) =>
@@ -28,46 +32,47 @@ export function table<Row>(caption: string, rows: readonly Row[], columns: reado
 }
 
 /** A section with its heading on the left. Text in `aside` is shown as a key figure. */
-export function section(title: string, aside: Content, content: Content): Markup {
+export function renderSection(title: string, aside: HtmlContent, content: HtmlContent): HtmlMarkup {
   const id = title.toLowerCase().replaceAll(' ', '-')
   const key = typeof aside === 'string' && aside !== '' ? html`<p class="key">${aside}</p>` : aside
   return html`<section aria-labelledby="${id}"><div><h2 id="${id}">${title}</h2>${key}</div><div>${content}</div></section>\n`
 }
 
 /** The title of a page, with a line below it, and something at its right. */
-export function heading(title: Content, lead?: Content, end?: Content): Markup {
+export function renderPageHeading(title: HtmlContent, lead?: HtmlContent, end?: HtmlContent): HtmlMarkup {
   return html`<div class="head"><div><h1>${title}</h1>${lead && html`<p class="soft">${lead}</p>`}</div>${end}</div>`
 }
 
 /** Says what an empty list means, and what to do next. */
-export function emptyState(title: string, advice: Content): Markup {
+export function renderEmptyState(title: string, advice: HtmlContent): HtmlMarkup {
   return html`<div class="empty"><h2>${title}</h2>${advice}</div>`
 }
 
 /** Links to the neighboring pages of a list, whose query parameter is `cursor`. */
-export function pager(
+export function renderPager(
   url: URL,
-  summary: Content,
+  summary: HtmlContent,
   cursors: { next?: string | undefined; previous?: string | undefined },
-): Markup {
+): HtmlMarkup {
   const link = (label: string, cursor: string | undefined) =>
-    cursor !== undefined && html`<a class="button" href="${withQuery(url, { cursor })}">${label}</a>`
+    cursor !== undefined && html`<a class="button" href="${updateQueryString(url, { cursor })}">${label}</a>`
   return html`<nav class="pager" aria-label="Pages"><span>${summary}</span><div>${link('Previous', cursors.previous)}${link('Next', cursors.next)}</div></nav>`
 }
 
 /** The pager of a list that can only be read forward. */
-export function forwardPager(url: URL, next: string | undefined): Content {
-  const first = url.searchParams.has('cursor') && html`<a href="${withQuery(url, {})}">Back to the first page</a>`
-  return Boolean(first || next) && pager(url, first, { next })
+export function renderForwardOnlyPager(url: URL, next: string | undefined): HtmlContent {
+  const first =
+    url.searchParams.has('cursor') && html`<a href="${updateQueryString(url, {})}">Back to the first page</a>`
+  return Boolean(first || next) && renderPager(url, first, { next })
 }
 
-export function positionIn({ searchParams }: URL): { after?: string } {
+export function readPageCursor({ searchParams }: URL): { after?: string } {
   const after = searchParams.get('cursor')
   return after ? { after } : {}
 }
 
 /** One page of rows that are all in memory. `cursor` is the key of the first row. */
-export function pageOf<Row>(rows: readonly Row[], url: URL, keyOf: (row: Row) => string, size = 50) {
+export function paginateRows<Row>(rows: readonly Row[], url: URL, keyOf: (row: Row) => string, size = 50) {
   const cursor = url.searchParams.get('cursor')
   const start = Math.max(
     0,
@@ -82,24 +87,24 @@ export function pageOf<Row>(rows: readonly Row[], url: URL, keyOf: (row: Row) =>
 }
 
 /** A link to the same page with other query parameters. Empty ones are left out, and so is the old cursor. */
-export function withQuery({ searchParams }: URL, changes: Readonly<Record<string, string>>): string {
+export function updateQueryString({ searchParams }: URL, changes: Readonly<Record<string, string>>): string {
   const all = Object.entries({ ...Object.fromEntries(searchParams), cursor: '', ...changes })
   return `?${new URLSearchParams(all.filter(([, value]) => value !== ''))}`
 }
 
 /** Allows a line break after each slash. */
-export function breakable(name: string): Markup {
+export function renderBreakableName(name: string): HtmlMarkup {
   return html`${name.split(/(?<=\/)/).map((part, index) => html`${index > 0 && html`<wbr>`}${part}`)}`
 }
 
 const STATES = { good: 'ok dot', warning: 'warn square', bad: 'bad square', open: 'off ring', none: 'off dash' }
 
 /** A state as a shape, a color and a word. */
-export function badge(state: keyof typeof STATES, word: Content): Markup {
+export function renderStatusBadge(state: keyof typeof STATES, word: HtmlContent): HtmlMarkup {
   return html`<span class="${STATES[state]}">${word}</span>`
 }
 
 /** Says why a page or a part of it failed. */
-export function errorNotice({ error, code, request_id }: ErrorDocument): Markup {
-  return html`<div class="notice" role="alert"><p>${formatSentence(error)}</p><p><small><code>${code}</code>, request <code>${request_id}</code></small></p></div>`
+export function renderErrorNotice({ error, code, request_id }: ErrorResponseBody): HtmlMarkup {
+  return html`<div class="notice" role="alert"><p>${formatAsSentence(error)}</p><p><small><code>${code}</code>, request <code>${request_id}</code></small></p></div>`
 }

@@ -1,16 +1,16 @@
 import { X509Certificate } from 'node:crypto'
 import { html } from 'hono/html'
 import { TOKEN_PLACEHOLDER } from '../../terraform/protocol/client-configuration.ts'
-import { CLIENTS, type ClientSetup } from './client-section.ts'
-import { codeBlock, type Markup } from './code-block.ts'
+import { SETUP_PAGE_CLIENTS, type SetupInstructionOptions } from './client-section.ts'
+import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
-interface ExecSetup extends ClientSetup {
+interface ExecSetup extends SetupInstructionOptions {
   /** The visitor can use `terramirror login` instead of a token. */
   readonly withLogin?: boolean
 }
 
 /** How to use the mirror with `terramirror exec`, which needs no configuration file. */
-export function execSection(setup: ExecSetup, servesInstaller = false): Markup {
+export function renderExecSetupSection(setup: ExecSetup, servesInstaller = false): HtmlMarkup {
   return html`<section aria-labelledby="exec">
 <h2 id="exec">Get everything with exec</h2>
 <div class="content">
@@ -19,7 +19,7 @@ ${servesInstaller ? installFromHere(setup) : useInstalledCommand(setup)}
 </section>`
 }
 
-function installFromHere({ baseUrl, withToken, withLogin, caPem }: ExecSetup): Markup {
+function installFromHere({ baseUrl, withToken, withLogin, caPem }: ExecSetup): HtmlMarkup {
   const [script, archive] = ['install.sh', 'install/terramirror.tgz'].map((path) => quote(baseUrl.href + path))
   const install = `curl -fsS ${caPem ? '--cacert ca.pem ' : ''}${script} | sh\n`
   const token = withToken ? `export TERRAMIRROR_TOKEN='${TOKEN_PLACEHOLDER}'\n` : ''
@@ -33,12 +33,12 @@ function installFromHere({ baseUrl, withToken, withLogin, caPem }: ExecSetup): M
   ]
   return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> command sends providers, modules and git sources here, and handles sign-in. It needs no configuration file.${caPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
 ${clientBlocks('on Linux or macOS', install + (withLogin ? 'terramirror login\n' : token))}
-${codeBlock({ caption: 'Install on Windows', code: npm })}
-${codeBlock({ caption: 'Install in GitHub Actions', code: `${step.join('\n')}\n` })}
+${renderCodeBlock({ caption: 'Install on Windows', code: npm })}
+${renderCodeBlock({ caption: 'Install in GitHub Actions', code: `${step.join('\n')}\n` })}
 <p class="note">macOS and Windows need Node.js 24. These lines run code from this mirror; <a href="${baseUrl.href}docs/install.md">Install</a> shows how to pin a checksum.</p>`
 }
 
-function useInstalledCommand({ baseUrl, withToken, withLogin, caPem }: ExecSetup): Markup {
+function useInstalledCommand({ baseUrl, withToken, withLogin, caPem }: ExecSetup): HtmlMarkup {
   const variables = Object.entries({
     URL: baseUrl.href,
     CA_FINGERPRINT: caPem && fingerprintOf(caPem),
@@ -50,10 +50,10 @@ function useInstalledCommand({ baseUrl, withToken, withLogin, caPem }: ExecSetup
 ${clientBlocks('with exec', variables + (withLogin ? 'terramirror login\n' : ''))}`
 }
 
-function clientBlocks(caption: string, preparation: string): Markup[] {
-  return CLIENTS.map(
+function clientBlocks(caption: string, preparation: string): HtmlMarkup[] {
+  return SETUP_PAGE_CLIENTS.map(
     ({ value, label }) =>
-      html`<div data-client="${value}">${codeBlock({ caption: `${label} ${caption}`, code: `${preparation}terramirror exec -- ${value} init\n` })}</div>`,
+      html`<div data-client="${value}">${renderCodeBlock({ caption: `${label} ${caption}`, code: `${preparation}terramirror exec -- ${value} init\n` })}</div>`,
   )
 }
 

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { Markup } from './code-block.ts'
+import type { HtmlMarkup } from './code-block.ts'
 
 interface Box {
   readonly x: number
@@ -25,11 +25,11 @@ const DESCRIPTION =
   'The client sends requests to Terramirror. Terramirror serves what is cached. It fetches everything else once from the origin registry, verifies the publisher’s signature and the SHA-256 of providers, and caches what it sends to the client.'
 
 /** A picture of how a request is served: a row for wide windows, a column for narrow ones. */
-export function flowPicture(): Markup {
+export function renderRequestFlowDiagram(): HtmlMarkup {
   return html`<figure class="flow">${wide()}${narrow()}</figure>`
 }
 
-function wide(): Markup {
+function wide(): HtmlMarkup {
   return picture('wide', '0 0 960 210', [
     box({ x: 2, y: 45, width: 190, height: 120, role: 'edge', ...TEXT.client }),
     box({ x: 332, y: 5, width: 296, height: 200, role: 'mirror', ...TEXT.mirror }),
@@ -42,7 +42,7 @@ function wide(): Markup {
   ])
 }
 
-function narrow(): Markup {
+function narrow(): HtmlMarkup {
   return picture('narrow', '0 0 320 500', [
     box({ x: 60, y: 2, width: 200, height: 100, role: 'edge', ...TEXT.client }),
     box({ x: 12, y: 166, width: 296, height: 180, role: 'mirror', ...TEXT.mirror }),
@@ -55,13 +55,13 @@ function narrow(): Markup {
   ])
 }
 
-function picture(name: string, viewBox: string, parts: readonly Markup[]): Markup {
+function picture(name: string, viewBox: string, parts: readonly HtmlMarkup[]): HtmlMarkup {
   return html`<svg class="${name}" viewBox="${viewBox}" role="img" aria-labelledby="flow-${name}">
 <title id="flow-${name}">${DESCRIPTION}</title>
 ${parts}</svg>`
 }
 
-function box({ x, y, width, height, title, lines, role }: Box): Markup {
+function box({ x, y, width, height, title, lines, role }: Box): HtmlMarkup {
   const middle = x + width / 2
   const top = role === 'mirror' ? y + 38 : y + height / 2 - 16
   return html`<g class="${role}"><rect x="${x}" y="${y}" width="${width}" height="${height}" rx="12"/>
@@ -71,7 +71,7 @@ function box({ x, y, width, height, title, lines, role }: Box): Markup {
 }
 
 /** A line with an arrowhead at its end. */
-function arrow(path: string, label: string, [x, y]: readonly [number, number], kind = 'plain'): Markup {
+function arrow(path: string, label: string, [x, y]: readonly [number, number], kind = 'plain'): HtmlMarkup {
   return html`<g class="arrow ${kind}"><path d="${path}"/><path d="${headOf(path)}"/><text x="${x}" y="${y}">${label}</text></g>`
 }
 
@@ -94,7 +94,7 @@ function headOf(path: string): string {
 }
 
 /** The badge that marks where files are verified. */
-function check(x: number, y: number, width: number): Markup {
+function check(x: number, y: number, width: number): HtmlMarkup {
   const [first, second] = TEXT.mirror.check
   return html`<g class="check"><rect x="${x}" y="${y - 18}" width="${width}" height="56" rx="8"/>
 <path class="shield" d="M${x + 22} ${y - 9}l12 4v9c0 9-5 14-12 18-7-4-12-9-12-18v-9z"/><path class="tick" d="M${x + 16.5} ${y + 4}l4 4.500 8-9"/>

@@ -9,30 +9,30 @@ const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', '
 type Time = number | string
 
 /** `Nov 26` */
-export function formatDay(time: Time): string {
+export function formatMonthAndDay(time: Time): string {
   const date = new Date(time)
   return `${MONTHS[date.getUTCMonth()]} ${date.getUTCDate()}`
 }
 
 /** `Nov 26, 2026` */
 export function formatDate(time: Time): string {
-  return `${formatDay(time)}, ${new Date(time).getUTCFullYear()}`
+  return `${formatMonthAndDay(time)}, ${new Date(time).getUTCFullYear()}`
 }
 
 /** `09:41` */
-export function formatClock(time: Time): string {
+export function formatTimeOfDay(time: Time): string {
   return new Date(time).toISOString().slice(11, 16)
 }
 
 /** `Today 09:41`, `Nov 26 09:41`, or with the year if it is long ago. */
-export function formatMoment(time: Time, now: number): string {
+export function formatDayAndTime(time: Time, now: number): string {
   const days = Math.floor(now / DAY) - Math.floor(new Date(time).getTime() / DAY)
-  const day = days === 0 ? 'Today' : days === 1 ? 'Yesterday' : days < 300 ? formatDay(time) : formatDate(time)
-  return `${day} ${formatClock(time)}`
+  const day = days === 0 ? 'Today' : days === 1 ? 'Yesterday' : days < 300 ? formatMonthAndDay(time) : formatDate(time)
+  return `${day} ${formatTimeOfDay(time)}`
 }
 
 /** `2 min ago`; `Never` for 0 and null. */
-export function formatAge(time: Time | null, now: number): string {
+export function formatRelativeTime(time: Time | null, now: number): string {
   if (!time) return 'Never'
   const ms = now - new Date(time).getTime()
   return ms < MINUTE ? 'Just now' : `${formatDuration(ms)} ago`
@@ -46,11 +46,11 @@ export function formatDuration(ms: number): string {
 }
 
 /** `1 version`, `1,284 versions`, `2 repositories` */
-export function formatCount(count: number, noun: string): string {
+export function formatCountWithNoun(count: number, noun: string): string {
   return pluralize(count, noun, count.toLocaleString('en'))
 }
 
 /** Turns the message of an error into a sentence. A name or URL at its start keeps its case. */
-export function formatSentence(text: string): string {
+export function formatAsSentence(text: string): string {
   return text.replace(/^[a-z](?=[a-z]*[ ,])/, (letter) => letter.toUpperCase()).replace(/(?<![.?!])$/, '.')
 }

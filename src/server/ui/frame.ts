@@ -1,10 +1,10 @@
 import { hash } from 'node:crypto'
 import { html, raw } from 'hono/html'
 import type { HtmlPage } from '../http/routes/page-routes.ts'
-import type { Markup } from './code-block.ts'
-import { CONTENT_STYLE } from './content-style.ts'
-import { SCRIPT } from './script.ts'
-import { STYLE } from './style.ts'
+import type { HtmlMarkup } from './code-block.ts'
+import { CONTENT_PAGE_CSS } from './content-style.ts'
+import { COPY_BUTTON_SCRIPT } from './script.ts'
+import { BASE_CSS } from './style.ts'
 
 const SHIELD = 'M16 2l12 4v9c0 8-5 12-12 15C9 27 4 23 4 15V6z'
 const TICK = 'M10 16l4 5 8-10'
@@ -13,11 +13,11 @@ const ICON = `data:image/svg+xml,${encodeURIComponent(
 )}`
 
 /** `style` and `script` are appended to the shared ones without escaping, so they must be constants. */
-export interface Frame {
+export interface PageLayout {
   readonly title: string
-  readonly header: Markup
-  readonly main: Markup
-  readonly footer?: Markup
+  readonly header: HtmlMarkup
+  readonly main: HtmlMarkup
+  readonly footer?: HtmlMarkup
   /** Default: `CONTENT_PAGE_CSS`. */
   readonly style?: string
   readonly script?: string
@@ -26,9 +26,9 @@ export interface Frame {
 }
 
 /** Renders a whole page. Style and script are inline, so that visitors who are not signed in get them too. */
-export function renderFrame({ title, header, main, footer, allows = [], ...own }: Frame): HtmlPage {
-  const style = STYLE + (own.style ?? CONTENT_STYLE)
-  const script = `${SCRIPT};${own.script ?? ''}`
+export function renderPageLayout({ title, header, main, footer, allows = [], ...own }: PageLayout): HtmlPage {
+  const style = BASE_CSS + (own.style ?? CONTENT_PAGE_CSS)
+  const script = `${COPY_BUTTON_SCRIPT};${own.script ?? ''}`
   const page = html`<!doctype html>
 <html lang="en">
 <head>
@@ -65,12 +65,12 @@ ${main}
 }
 
 /** The logo and name, as a link to the first page. */
-export function brand(href: string, suffix?: string): Markup {
+export function renderBrandLink(href: string, suffix?: string): HtmlMarkup {
   return html`<a class="brand" href="${href}"><svg viewBox="0 0 32 32" aria-hidden="true"><path d="${SHIELD}"/><path d="${TICK}"/></svg>Terramirror${suffix && html` <span>${suffix}</span>`}</a>`
 }
 
 /** The main navigation: URLs by their labels. */
-export function navigation(links: Readonly<Record<string, string>>, current: string | undefined): Markup {
+export function renderMainNavigation(links: Readonly<Record<string, string>>, current: string | undefined): HtmlMarkup {
   return html`<nav aria-label="Main">${Object.entries(links).map(
     ([label, href]) => html`<a href="${href}"${label === current && html` aria-current="page"`}>${label}</a>`,
   )}</nav>`

@@ -1,12 +1,15 @@
 import { html } from 'hono/html'
-import { CA_PLACEHOLDER, TOKEN_PLACEHOLDER } from '../../terraform/protocol/client-configuration.ts'
+import { CA_PATH_PLACEHOLDER, TOKEN_PLACEHOLDER } from '../../terraform/protocol/client-configuration.ts'
 import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
-import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
-import type { ClientSetup } from './client-section.ts'
-import { codeBlock, type Markup } from './code-block.ts'
+import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
+import type { SetupInstructionOptions } from './client-section.ts'
+import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
 /** How to make git fetch module sources from the mirror. Empty if the visitor may use no repository. */
-export function gitSection({ baseUrl, withToken, caPem }: ClientSetup, hosts: GitHosts): Markup {
+export function renderGitSetupSection(
+  { baseUrl, withToken, caPem }: SetupInstructionOptions,
+  hosts: MirroredGitHosts,
+): HtmlMarkup {
   if (Object.keys(hosts).length === 0) return html``
   const hasPrivateCa = caPem !== undefined
   const token = withToken ? TOKEN_PLACEHOLDER : undefined
@@ -22,8 +25,8 @@ export function gitSection({ baseUrl, withToken, caPem }: ClientSetup, hosts: Gi
 <h2 id="git">Fallback: git without exec</h2>
 <div class="content">
 <p>Modules with a <code>git::</code> source are fetched by git. If you cannot use <code>exec</code>, add this to git’s configuration, and they come from this mirror too.</p>
-${codeBlock({ caption: '~/.gitconfig', code })}
-${hasPrivateCa && html`<p class="note">Replace <code>${CA_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}
+${renderCodeBlock({ caption: '~/.gitconfig', code })}
+${hasPrivateCa && html`<p class="note">Replace <code>${CA_PATH_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}
 </div>
 </section>`
 }

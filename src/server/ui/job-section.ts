@@ -1,20 +1,20 @@
 import { html } from 'hono/html'
 import {
-  CA_PLACEHOLDER,
-  type Client,
+  CA_PATH_PLACEHOLDER,
   formatClientConfiguration,
   formatShellSetup,
+  type TerraformOrTofu,
 } from '../../terraform/protocol/client-configuration.ts'
 import {
-  findAudience,
-  formatJobConfiguration,
-  type JobCredentials,
+  type CiJobCredentials,
+  findCommonAudience,
+  formatCiJobYaml,
 } from '../../terraform/protocol/job-client-configuration.ts'
-import { type Choice, choiceButtons } from './choice.ts'
-import { CLIENTS, FORMS } from './client-section.ts'
-import { codeBlock, type Markup } from './code-block.ts'
+import { type RadioGroup, renderRadioGroup } from './choice.ts'
+import { NETWORK_MIRROR_VARIANTS, SETUP_PAGE_CLIENTS } from './client-section.ts'
+import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
-export interface JobSubject {
+export interface CiSetupOptions {
   readonly baseUrl: string
   readonly origins: readonly string[]
   readonly hasPrivateCa: boolean
@@ -22,7 +22,7 @@ export interface JobSubject {
 }
 
 /** Stands for an audience that the visitor must ask the operator for. */
-export const AUDIENCE_PLACEHOLDER = 'YOUR_AUDIENCE'
+export const OIDC_AUDIENCE_PLACEHOLDER = 'YOUR_AUDIENCE'
 
 const SYSTEMS = [
   { value: 'github', label: 'GitHub Actions' },
@@ -30,8 +30,8 @@ const SYSTEMS = [
   { value: 'pod', label: 'Kubernetes' },
 ] as const
 
-export const JOB_CHOICE: Choice = { name: 'job', legend: 'Where the job runs', options: SYSTEMS }
-export const CREDENTIALS_CHOICE: Choice = {
+export const CI_SYSTEM_RADIO_GROUP: RadioGroup = { name: 'job', legend: 'Where the job runs', options: SYSTEMS }
+export const CI_CREDENTIALS_RADIO_GROUP: RadioGroup = {
   name: 'credentials',
   legend: 'What it sends',
   options: [
@@ -41,29 +41,29 @@ export const CREDENTIALS_CHOICE: Choice = {
 }
 
 /** The set-up of a CI job that needs no credentials. */
-export function jobSection(options: JobSubject): Markup {
+export function renderAnonymousCiSection(options: CiSetupOptions): HtmlMarkup {
   return section(html`<p>A job needs only two environment variables, which any CI system can set. The files that they point to contain no secrets.</p>
-${CLIENTS.map(
+${SETUP_PAGE_CLIENTS.map(
   ({ value, label }) =>
-    html`<div data-client="${value}">${codeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, options) })}</div>`,
+    html`<div data-client="${value}">${renderCodeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, options) })}</div>`,
 )}`)
 }
 
 /** Jobs with credentials, for each CI system. JWTs are offered only if the mirror has identities. */
-export function authenticatedJobSection(options: JobSubject): Markup {
+export function renderAuthenticatedCiSection(options: CiSetupOptions): HtmlMarkup {
   const { identities, baseUrl, hasPrivateCa } = options
   const takesJwts = identities.length > 0
   // Audiences that differ may name other teams.
-  const audience = findAudience(identities, baseUrl) ?? AUDIENCE_PLACEHOLDER
+  const audience = findCommonAudience(identities, baseUrl) ?? OIDC_AUDIENCE_PLACEHOLDER
   return section(html`<p>This job uses the client and the setup that you chose above. It contains no secret, so you can commit it.</p>
-<div class="choices">${choiceButtons(JOB_CHOICE)}${takesJwts ? choiceButtons(CREDENTIALS_CHOICE) : ''}</div>
+<div class="choices">${renderRadioGroup(CI_SYSTEM_RADIO_GROUP)}${takesJwts ? renderRadioGroup(CI_CREDENTIALS_RADIO_GROUP) : ''}</div>
 ${takesJwts ? html`<p class="about" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>` : ''}
 ${jobBlocks(options, { kind: 'token' })}
 ${takesJwts ? jobBlocks(options, { kind: 'jwt', audience }) : ''}
-${hasPrivateCa ? html`<p class="note">Give the job a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PLACEHOLDER}</code> with its path.</p>` : ''}`)
+${hasPrivateCa ? html`<p class="note">Give the job a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PATH_PLACEHOLDER}</code> with its path.</p>` : ''}`)
 }
 
-function section(content: Markup): Markup {
+function section(content: HtmlMarkup): HtmlMarkup {
   return html`<section aria-labelledby="jobs">
 <h2 id="jobs">In CI</h2>
 <div class="content">
@@ -73,11 +73,11 @@ ${content}
 </section>`
 }
 
-function jobBlocks(options: JobSubject, credentials: JobCredentials): Markup[] {
-  return CLIENTS.flatMap(({ value: client, label: clientName }) =>
-    FORMS.flatMap(({ value: form, direct }) =>
+function jobBlocks(options: CiSetupOptions, credentials: CiJobCredentials): HtmlMarkup[] {
+  return SETUP_PAGE_CLIENTS.flatMap(({ value: client, label: clientName }) =>
+    NETWORK_MIRROR_VARIANTS.flatMap(({ value: form, direct }) =>
       SYSTEMS.map(({ value: system, label }) => {
-        const code = formatJobConfiguration({
+        const code = formatCiJobYaml({
           ...options,
           client,
           door: 'mirror',
@@ -86,13 +86,13 @@ function jobBlocks(options: JobSubject, credentials: JobCredentials): Markup[] {
           credentials,
           gitHosts: {},
         })
-        return html`<div data-client="${client}" data-form="${form}" data-job="${system}" data-credentials="${credentials.kind}">${codeBlock({ caption: `${label} · ${clientName}`, code })}</div>`
+        return html`<div data-client="${client}" data-form="${form}" data-job="${system}" data-credentials="${credentials.kind}">${renderCodeBlock({ caption: `${label} · ${clientName}`, code })}</div>`
       }),
     ),
   )
 }
 
-function jobScript(client: Client, { baseUrl, hasPrivateCa }: JobSubject): string {
+function jobScript(client: TerraformOrTofu, { baseUrl, hasPrivateCa }: CiSetupOptions): string {
   const configuration = formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] })
   const trust = [
     '# ca.pem is the certificate from “Trust its certificate” above.',

@@ -1,11 +1,11 @@
 import { html, raw } from 'hono/html'
-import type { Manual } from '../http/routes/manual.ts'
+import type { InstalledManual } from '../http/routes/manual.ts'
 import type { HtmlPage } from '../http/routes/page-routes.ts'
-import type { Markup } from './code-block.ts'
-import { emptyState, heading } from './elements.ts'
-import { MAX_QUERY_LENGTH, type SearchResult, searchManual } from './manual-search.ts'
+import type { HtmlMarkup } from './code-block.ts'
+import { renderEmptyState, renderPageHeading } from './elements.ts'
+import { MAX_SEARCH_QUERY_LENGTH, type ManualSearchResult, searchManual } from './manual-search.ts'
 import { type RenderedMarkdown, renderMarkdown } from './markdown.ts'
-import { renderPublicPage, type Site } from './public-frame.ts'
+import { type PublicSiteInfo, renderPublicPage } from './public-frame.ts'
 
 /** Stands in for the mirror while relative links are resolved. */
 const BASE = 'https://manual.invalid/'
@@ -17,10 +17,15 @@ const RELATIVE_URL = /(<(?:a|img) [^>]*?(?:href|src)=")(?!\w+:)(#?)/g
  * Renders a Markdown file of the manual. `docs/` is the index, or the search results with `?q=`. Returns undefined for
  * any other path.
  */
-export async function renderManual(manual: Manual, path: string, site: Site, url: URL): Promise<HtmlPage | undefined> {
+export async function renderManualPage(
+  manual: InstalledManual,
+  path: string,
+  site: PublicSiteInfo,
+  url: URL,
+): Promise<HtmlPage | undefined> {
   if (path === 'docs/') {
-    const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_QUERY_LENGTH)
-    const main = html`${heading('Manual', 'The documentation of the version that runs here.', searchForm(site, query))}
+    const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_SEARCH_QUERY_LENGTH)
+    const main = html`${renderPageHeading('Manual', 'The documentation of the version that runs here.', searchForm(site, query))}
 ${query === '' ? raw(await renderIndex(manual, site)) : resultList(await searchManual(manual, query), site)}`
     return renderPublicPage(site, 'Manual', { title: query === '' ? 'Manual' : `${query} · Manual`, main })
   }
@@ -36,7 +41,7 @@ ${sections.length > 0 && html`<ul>${sections.map(({ id, text }) => html`<li><a h
   return renderPublicPage(site, 'Manual', { title: headings[0]?.text ?? path, main })
 }
 
-function render(manual: Manual, path: string, text: string, topLevel: number): RenderedMarkdown {
+function render(manual: InstalledManual, path: string, text: string, topLevel: number): RenderedMarkdown {
   const isServed = (url: string): boolean => {
     const [target = ''] = URL.parse(url, BASE + path)?.href.split('#') ?? []
     return manual.paths.some((each) => BASE + each === target)
@@ -45,7 +50,7 @@ function render(manual: Manual, path: string, text: string, topLevel: number): R
 }
 
 /** The README's section, with its links adjusted to work from `docs/`. */
-async function renderIndex(manual: Manual, { root }: Site): Promise<string> {
+async function renderIndex(manual: InstalledManual, { root }: PublicSiteInfo): Promise<string> {
   const [, section = ''] = INDEX_IN_README.exec(String(await manual.read('README.md'))) ?? []
   const { html: content } = render(manual, 'README.md', section.replaceAll(/^##/gm, ''), 2)
   const linked = content.replaceAll(RELATIVE_URL, (_, tag, hash) => tag + root + (hash && 'README.md#'))
@@ -63,13 +68,13 @@ function fitTables(content: string): string {
   })
 }
 
-function searchForm({ root }: Site, query = ''): Markup {
-  return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
+function searchForm({ root }: PublicSiteInfo, query = ''): HtmlMarkup {
+  return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_SEARCH_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
 }
 
-function resultList(results: readonly SearchResult[], { root }: Site): Markup {
+function resultList(results: readonly ManualSearchResult[], { root }: PublicSiteInfo): HtmlMarkup {
   if (results.length === 0)
-    return emptyState(
+    return renderEmptyState(
       'Nothing in the manual matches',
       html`<p>Try other words, a setting or an error code, or see <a href="${root}docs/">all pages</a>.</p>`,
     )

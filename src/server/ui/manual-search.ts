@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import type { Manual } from '../http/routes/manual.ts'
-import { type Section, splitSections } from './markdown.ts'
+import type { InstalledManual } from '../http/routes/manual.ts'
+import { type MarkdownSection, splitMarkdownSections } from './markdown.ts'
 
-export const MAX_QUERY_LENGTH = 200
+export const MAX_SEARCH_QUERY_LENGTH = 200
 const MAX_TERMS = 12
 const MAX_RESULTS = 20
 /** Characters. */
@@ -15,7 +15,7 @@ const WORD = /--\w[\w-]*|[\p{L}\p{N}_]+/gu
 const STOP_WORD = /^(?:an?|and|are|by|can|do|does|for|how|i|in|is|it|my|of|on|or|the|to|what|where|why|with)$/
 const ENDING = /(?<=^[a-z]{4,})(?:ies|ing|e[sd]?|s|y)$/
 
-interface Entry extends Section {
+interface Entry extends MarkdownSection {
   readonly path: string
   /** The title of its page. */
   readonly page: string
@@ -23,16 +23,16 @@ interface Entry extends Section {
   readonly text: string
 }
 
-export interface SearchResult extends Pick<Entry, 'path' | 'page' | 'id' | 'heading'> {
+export interface ManualSearchResult extends Pick<Entry, 'path' | 'page' | 'id' | 'heading'> {
   /** The parts with an odd index match the query. */
   readonly excerpt: readonly string[]
 }
 
 const searchLimit = new ConcurrencyLimit(1)
-const entriesByManual = new WeakMap<Manual, Promise<Entry[]>>()
+const entriesByManual = new WeakMap<InstalledManual, Promise<Entry[]>>()
 
 /** Finds sections of the pages for users, the best first. The first search reads the pages. */
-export async function searchManual(manual: Manual, query: string): Promise<SearchResult[]> {
+export async function searchManual(manual: InstalledManual, query: string): Promise<ManualSearchResult[]> {
   const words = (query.toLowerCase().match(WORD) ?? []).filter((word) => !STOP_WORD.test(word)).slice(0, MAX_TERMS)
   if (words.length === 0) return []
   const patterns = words.map(toPattern)
@@ -90,10 +90,10 @@ function shorten(text: string, position: number): string {
   return (start > 0 ? '… ' : '') + (end < 0 ? text.slice(start) : `${text.slice(start, end)} …`)
 }
 
-async function readEntries(manual: Manual): Promise<Entry[]> {
+async function readEntries(manual: InstalledManual): Promise<Entry[]> {
   const entries: Entry[] = []
   for (const path of manual.paths.filter((each) => SEARCHED.test(each))) {
-    const sections = splitSections(String((await manual.read(path)) ?? ''))
+    const sections = splitMarkdownSections(String((await manual.read(path)) ?? ''))
     // An upgrade may be replacing the pages.
     if (sections.length === 0) entriesByManual.delete(manual)
     const page = sections[0]?.heading ?? path

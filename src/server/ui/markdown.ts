@@ -1,5 +1,5 @@
 import MarkdownIt from 'markdown-it'
-import { type HtmlOptions, sanitize } from './safe-html.ts'
+import { type SanitizeHtmlOptions, sanitizeUntrustedHtml } from './safe-html.ts'
 
 /** A table cell takes three tokens. */
 const MAX_BLOCK_TOKENS = 100_000
@@ -31,14 +31,14 @@ export interface RenderedMarkdown {
  * `renderReadme` for untrusted text.
  * @throws RangeError if the result would be too large
  */
-export function renderMarkdown(text: string, options: HtmlOptions): RenderedMarkdown {
+export function renderMarkdown(text: string, options: SanitizeHtmlOptions): RenderedMarkdown {
   const tokens = markdown.parse(text, {})
   // Each use of a link reference repeats its URL and title, which takes no memory until the HTML is put together.
   const attributes = tokens.flatMap(({ children }) => children ?? []).flatMap(({ attrs }) => attrs ?? [])
   if (attributes.reduce((sum, [, value]) => sum + String(value).length, 0) > MAX_HTML_LENGTH) throw tooLarge()
   const headings = identifyHeadings(tokens).map((heading) => ({ ...heading, id: options.idPrefix + heading.id }))
   const unsafe = markdown.renderer.render(tokens, markdown.options, {})
-  const html = sanitize(
+  const html = sanitizeUntrustedHtml(
     unsafe.replaceAll(ALERT, (_, first, rest) => `<strong>${first}${rest.toLowerCase()}</strong><br>`),
     options,
   )
@@ -47,7 +47,7 @@ export function renderMarkdown(text: string, options: HtmlOptions): RenderedMark
 }
 
 /** A heading, and the plain text up to the next heading. */
-export interface Section {
+export interface MarkdownSection {
   readonly id: string
   readonly heading: string
   /** Paragraphs, code blocks and table rows. */
@@ -55,9 +55,9 @@ export interface Section {
 }
 
 /** Splits trusted Markdown at its headings. The ids are those of `renderMarkdown`. */
-export function splitSections(text: string): Section[] {
+export function splitMarkdownSections(text: string): MarkdownSection[] {
   const tokens = markdown.parse(text, {})
-  const sections = identifyHeadings(tokens).map(({ id, text }): Section => ({ id, heading: text, blocks: [] }))
+  const sections = identifyHeadings(tokens).map(({ id, text }): MarkdownSection => ({ id, heading: text, blocks: [] }))
   const cells: string[] = []
   let current = -1
   for (const [index, { type, content }] of tokens.entries()) {

@@ -1,12 +1,12 @@
 import { html } from 'hono/html'
-import type { HtmlPage, Pages, Visitor } from '../http/routes/page-routes.ts'
-import { codeBlock, type Markup } from './code-block.ts'
-import { errorNotice } from './elements.ts'
-import { brand, navigation, renderFrame } from './frame.ts'
-import { type CacheUsage, type Supply, stateLine } from './state-line.ts'
+import type { HtmlPage, PageRenderer, PageVisitor } from '../http/routes/page-routes.ts'
+import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
+import { renderErrorNotice } from './elements.ts'
+import { renderBrandLink, renderMainNavigation, renderPageLayout } from './frame.ts'
+import { type CacheUsage, type MirrorServingMode, renderMirrorStatusLine } from './state-line.ts'
 
 /** What the header and footer of every public page show. */
-export interface Site extends Supply {
+export interface PublicSiteInfo extends MirrorServingMode {
   /** The URL of the setup page; may be relative. Ends with `/`. */
   readonly root: string
   readonly version: string
@@ -16,11 +16,11 @@ export interface Site extends Supply {
   /** The programs that the visitor may use. */
   readonly programs?: readonly string[]
   /** Set if the mirror has `auth`. */
-  readonly auth: Visitor | undefined
+  readonly auth: PageVisitor | undefined
 }
 
 /** `current` is the label of the link to mark. */
-export function publicHeader(site: Site, current: string): Markup {
+export function renderPublicHeader(site: PublicSiteInfo, current: string): HtmlMarkup {
   const { root, usage, hasRepositories, programs = [], auth } = site
   const links = {
     'Set up': root,
@@ -34,18 +34,18 @@ export function publicHeader(site: Site, current: string): Markup {
     auth?.caller === undefined
       ? html`<a href="${root}sign-in${auth?.nextQuery}">Sign in</a>`
       : html`Signed in as <strong>${auth.user ?? auth.caller}</strong>${auth.user && html` · <a href="${root}sign-out">Sign out</a>`}`
-  return html`${brand(root)}${navigation(links, current)}<div class="end">${stateLine(site, usage())}${auth && html`<p>${visitor}</p>`}</div>`
+  return html`${renderBrandLink(root)}${renderMainNavigation(links, current)}<div class="end">${renderMirrorStatusLine(site, usage())}${auth && html`<p>${visitor}</p>`}</div>`
 }
 
 /** A page of the catalog or the manual. */
 export function renderPublicPage(
-  site: Site,
+  site: PublicSiteInfo,
   current: string,
-  { title, main }: { title: string; main: Markup },
+  { title, main }: { title: string; main: HtmlMarkup },
 ): HtmlPage {
-  return renderFrame({
+  return renderPageLayout({
     title: `${title} · Terramirror`,
-    header: publicHeader(site, current),
+    header: renderPublicHeader(site, current),
     main,
     footer: html`<p>All times are UTC. Terramirror ${site.version}.</p>`,
     allows: current === 'Manual' ? ['forms', 'images'] : ['forms'],
@@ -53,7 +53,7 @@ export function renderPublicPage(
 }
 
 /** What a browser shows with a 401. It reveals nothing about the mirror. */
-export function renderSignIn(...[denial, links]: Parameters<Pages['signIn']>): HtmlPage {
+export function renderPublicSignInPage(...[denial, links]: Parameters<PageRenderer['signIn']>): HtmlPage {
   const steps = links
     ? html`<p><a class="button primary" href="${links.sso}">Sign in with your company account</a></p>
 <p class="note">Or <a href="${links.token}">use a token</a>: enter any user name, and the token as the password.</p>`
@@ -63,11 +63,11 @@ export function renderSignIn(...[denial, links]: Parameters<Pages['signIn']>): H
 </ul>
 <p><a class="button primary" href="">Sign in</a></p>
 <p>If you have no token, ask the people who run this mirror. They create one with this command:</p>
-${codeBlock({ caption: 'For operators', code: 'terramirror token NAME\n' })}`
+${renderCodeBlock({ caption: 'For operators', code: 'terramirror token NAME\n' })}`
   const main = html`<div class="confirm">
 <h1>Sign in to this mirror</h1>
-${denial.code === 'CREDENTIALS_MISSING' ? html`<p>Only the people and jobs that this mirror knows can use it.</p>` : errorNotice(denial)}
+${denial.code === 'CREDENTIALS_MISSING' ? html`<p>Only the people and jobs that this mirror knows can use it.</p>` : renderErrorNotice(denial)}
 ${steps}
 </div>`
-  return renderFrame({ title: 'Sign in · Terramirror', header: brand(links?.home ?? ''), main })
+  return renderPageLayout({ title: 'Sign in · Terramirror', header: renderBrandLink(links?.home ?? ''), main })
 }

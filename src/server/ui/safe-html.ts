@@ -32,7 +32,7 @@ const RAW_TEXT_TAG = /<(?=\/?(?:title|textarea|style|xmp|iframe|noembed|noframes
 const EMPTY_LINK = /<a href="[^"]*">\s*<span><\/span>\s*<\/a>/g
 const MAX_DEPTH = 100
 
-export interface HtmlOptions {
+export interface SanitizeHtmlOptions {
   /** True if a relative URL leads somewhere. Other relative links and all other images become their text. */
   readonly isServed: (url: string) => boolean
   /** The level of the top headings. */
@@ -42,7 +42,7 @@ export interface HtmlOptions {
 }
 
 /** Removes scripts, styles, external images, and all absolute links except http, https and mailto. */
-export function sanitize(html: string, { isServed, topLevel, idPrefix }: HtmlOptions): string {
+export function sanitizeUntrustedHtml(html: string, { isServed, topLevel, idPrefix }: SanitizeHtmlOptions): string {
   let level = topLevel - 1
   const transform = (name: string, written: Attributes): Tag => {
     const { id, href, style = '', ...attribs } = written

@@ -1,5 +1,5 @@
 /** Enables the copy buttons. Over plain HTTP, browsers offer no clipboard API, so it selects the text instead. */
-export const SCRIPT = `(() => {
+export const COPY_BUTTON_SCRIPT = `(() => {
   const status = document.getElementById('copied')
   const select = (code) => {
     const selection = getSelection()

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { Markup } from './code-block.ts'
+import type { HtmlMarkup } from './code-block.ts'
 
 /** An origin registry, and what is verified of its providers. */
 export interface ServedOrigin {
@@ -14,7 +14,7 @@ const RULES: Readonly<Record<ServedOrigin['signatures'], string>> = {
 }
 
 /** The registries that this mirror serves. */
-export function servedSection(origins: readonly ServedOrigin[]): Markup {
+export function renderServedRegistriesSection(origins: readonly ServedOrigin[]): HtmlMarkup {
   return html`<section aria-labelledby="served">
 <h2 id="served">Served registries</h2>
 <div class="content">
@@ -27,7 +27,7 @@ export function servedSection(origins: readonly ServedOrigin[]): Markup {
 }
 
 /** For a visitor from whom policies hide every registry. */
-export function nothingServedSection({ canSignIn }: { canSignIn: boolean }): Markup {
+export function renderNoRegistriesSection({ canSignIn }: { canSignIn: boolean }): HtmlMarkup {
   const advice = canSignIn
     ? 'Sign in with any user name, and your token as the password.'
     : 'Ask the people who run this mirror for access.'

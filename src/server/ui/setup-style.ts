@@ -1,5 +1,5 @@
 /** The styles that the setup page adds to `BASE_CSS`. */
-export const SETUP_STYLE = `
+export const SETUP_PAGE_CSS = `
 h1{max-width:20ch;font-size:clamp(1.9rem,1.2rem + 3vw,3.1rem);line-height:1.12}
 .intro{padding:clamp(1.5rem,5vw,3.5rem) 0 0}
 .lead{margin:1.25rem 0 0;font-size:clamp(1.05rem,1rem + .4vw,1.25rem);color:var(--soft);max-width:60ch}

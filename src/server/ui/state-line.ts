@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { Markup } from './code-block.ts'
+import type { HtmlMarkup } from './code-block.ts'
 
 /** What is cached; undefined while it is being counted. */
 export interface CacheUsage {
@@ -10,7 +10,7 @@ export interface CacheUsage {
 }
 
 /** Where the mirror gets what it serves. */
-export interface Supply {
+export interface MirrorServingMode {
   /** Whether the mirror queries registries. */
   readonly mode: 'online' | 'sealed'
   /** True if the visitor may use an in-house origin. */
@@ -18,25 +18,25 @@ export interface Supply {
 }
 
 /** What a sealed mirror serves. */
-export function sealedScope({ hasInHouse }: Supply): string {
+export function describeSealedMirrorScope({ hasInHouse }: MirrorServingMode): string {
   return `only what is cached${hasInHouse ? ' or in-house' : ''}`
 }
 
 /** The state of the mirror in one line. */
-export function stateLine(servingMode: Supply, usage: CacheUsage | undefined): Markup {
-  const mode = servingMode.mode === 'sealed' ? `Sealed: ${sealedScope(servingMode)} is served` : 'Online'
+export function renderMirrorStatusLine(servingMode: MirrorServingMode, usage: CacheUsage | undefined): HtmlMarkup {
+  const mode = servingMode.mode === 'sealed' ? `Sealed: ${describeSealedMirrorScope(servingMode)} is served` : 'Online'
   if (usage === undefined) return html`<p class="state"><span class="mode">${mode}</span></p>`
   const { packages, bytes } = usage
   const counted =
     packages === undefined
       ? 'counting packages…'
       : `${packages.toLocaleString('en')} ${packages === 1 ? 'package' : 'packages'} cached${usage.isReplica ? ' at this replica' : ''}`
-  const size = bytes === undefined ? 'measuring…' : formatSize(bytes)
+  const size = bytes === undefined ? 'measuring…' : formatSizeForPage(bytes)
   return html`<p class="state"><span class="mode">${mode}</span> <span>${counted}</span> <span>${size}</span></p>`
 }
 
 /** In decimal units, like the configuration. */
-export function formatSize(bytes: number): string {
+export function formatSizeForPage(bytes: number): string {
   const units = ['bytes', 'kB', 'MB', 'GB', 'TB']
   let size = bytes
   let unit = 0

@@ -1,5 +1,5 @@
 /** The style sheet of all pages: light and dark, for windows from 320 pixels up. */
-export const STYLE = `
+export const BASE_CSS = `
 :root {
   color-scheme: light dark;
   --paper: #fbfaf7; --raised: #fff; --ink: #1d2622; --soft: #56625c; --line: #dedcd4; --code: #f3f2ec;

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { html } from 'hono/html'
-import { type Choice, choiceButtons } from './choice.ts'
-import { type CodeBlock, codeBlock, type Markup } from './code-block.ts'
+import { type RadioGroup, renderRadioGroup } from './choice.ts'
+import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
 interface System {
   readonly value: string
@@ -65,10 +65,14 @@ const systemsFor = (bundle: string): readonly System[] => [
   },
 ]
 
-export const SYSTEM_CHOICE: Choice = { name: 'system', legend: 'Your system', options: systemsFor('') }
+export const OPERATING_SYSTEM_RADIO_GROUP: RadioGroup = {
+  name: 'system',
+  legend: 'Your system',
+  options: systemsFor(''),
+}
 
 /** How to trust the mirror's own certificate authority, on every system. */
-export function trustSection(baseUrl: URL, caPem: string): Markup {
+export function renderTrustCaSection(baseUrl: URL, caPem: string): HtmlMarkup {
   const address = new URL('ca.pem', baseUrl).href
   const download: CodeBlock = {
     caption: 'Download it, and see its fingerprint',
@@ -76,7 +80,7 @@ export function trustSection(baseUrl: URL, caPem: string): Markup {
   }
   const systems = systemsFor(new URL('ca-bundle.pem', baseUrl).href).map(
     ({ value, blocks, note }) =>
-      html`<div data-system="${value}">${blocks.map(codeBlock)}<p class="note">${note}</p></div>`,
+      html`<div data-system="${value}">${blocks.map(renderCodeBlock)}<p class="note">${note}</p></div>`,
   )
   return html`<section aria-labelledby="trust">
 <h2 id="trust">Trust its certificate</h2>
@@ -85,15 +89,15 @@ export function trustSection(baseUrl: URL, caPem: string): Markup {
 <p><a class="download" href="${address}" download="ca.pem">Download <code>ca.pem</code></a></p>
 <p>Before you trust it, compare its SHA-256 fingerprint with one from another source, such as the people who run this mirror:</p>
 <p class="fingerprint"><code>${renderFingerprint(caPem)}</code></p>
-${codeBlock(download)}
-<div class="choices">${choiceButtons(SYSTEM_CHOICE)}</div>
+${renderCodeBlock(download)}
+<div class="choices">${renderRadioGroup(OPERATING_SYSTEM_RADIO_GROUP)}</div>
 ${systems}
 </div>
 </section>`
 }
 
 /** Allows a line break after each colon. */
-function renderFingerprint(pem: string): Markup {
+function renderFingerprint(pem: string): HtmlMarkup {
   const pairs = new X509Certificate(pem).fingerprint256.split(':')
   return html`${pairs.map((pair, index) => html`${index === 0 ? '' : html`:<wbr>`}${pair}`)}`
 }

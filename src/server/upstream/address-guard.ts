@@ -5,7 +5,7 @@ import ipaddr from 'ipaddr.js'
  * `public`: global unicast. `private`: an address of a private network, which an origin's configuration may permit.
  * `forbidden`: never the address of an origin (link-local, metadata services, multicast, reserved, …).
  */
-export type AddressClass = 'public' | 'private' | 'forbidden'
+export type IpAddressClass = 'public' | 'private' | 'forbidden'
 
 /** The connection guard rejected an address. `reason` is a readable explanation that includes the address. */
 export class AddressRefused extends Error {
@@ -32,21 +32,25 @@ const privateRanges = new Set(['private', 'loopback', 'uniqueLocal', 'carrierGra
  * Classifies an IP address, IPv4 or IPv6. An IPv6 address that embeds an IPv4 address (mapped, NAT64, 6to4) gets the
  * class of that address.
  */
-export function classifyAddress(address: string): AddressClass {
+export function classifyIpAddress(address: string): IpAddressClass {
   if (isIP(address) === 0) return 'forbidden'
   return classify(ipaddr.parse(address))
 }
 
 /** Why an origin may not be reached at this address of `host`, or undefined if it may. */
-export function findRefusal(host: string, address: string, allowPrivate: boolean): AddressRefused | undefined {
-  const addressClass = classifyAddress(address)
+export function findBlockedAddressError(
+  host: string,
+  address: string,
+  allowPrivate: boolean,
+): AddressRefused | undefined {
+  const addressClass = classifyIpAddress(address)
   if (addressClass === 'public' || (addressClass === 'private' && allowPrivate)) return undefined
   const subject = host === address ? address : `${host} resolves to ${address}, which`
   if (addressClass === 'forbidden') return new AddressRefused(`${subject} is never allowed as the address of an origin`)
   return new AddressRefused(`${subject} is not a public address, and allowPrivateAddresses is not set`)
 }
 
-function classify(address: ipaddr.IPv4 | ipaddr.IPv6): AddressClass {
+function classify(address: ipaddr.IPv4 | ipaddr.IPv6): IpAddressClass {
   const embedded = address instanceof ipaddr.IPv6 ? embeddedIpv4(address) : undefined
   if (embedded !== undefined) return classify(embedded)
   if (metadataAddresses.has(address.toString())) return 'forbidden'

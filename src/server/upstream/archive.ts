@@ -1,23 +1,23 @@
 import type { Dispatcher } from 'undici'
-import type { BasicLogin } from '../../base/net/basic-login.ts'
-import { contentEncodings, readBody } from './body.ts'
-import { AttemptFailed, tooLarge, torn } from './failure.ts'
-import type { ArchivePiece, ArchiveStream } from './provider-upstream.ts'
-import { type OriginRules, openResponse } from './redirects.ts'
-import { findContentLength, findHeader, type OriginResponse } from './response.ts'
-import { Retries, type RetryOptions } from './retry.ts'
-import { assertNoOutage, type StatusOptions, statusFailure } from './status.ts'
+import type { BasicAuthLogin } from '../../base/net/basic-login.ts'
+import { parseContentEncodings, readDecodedBody } from './body.ts'
+import { AttemptFailed, responseTooLargeError, truncatedResponseError } from './failure.ts'
+import type { ArchiveChunk, ArchiveStream } from './provider-upstream.ts'
+import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
+import { findContentLength, findResponseHeader, type OriginResponse } from './response.ts'
+import { RequestRetrier, type RetryOptions } from './retry.ts'
+import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions, readUpstreamStatusError } from './status.ts'
 
-export interface ArchiveJob {
+export interface ResumableDownloadOptions {
   readonly url: URL
   readonly dispatcher: Dispatcher
   readonly headers: Readonly<Record<string, string>>
   readonly maxBytes: number
   /** The host of `url` may receive the origin's token. */
   readonly trusted: boolean
-  readonly login: BasicLogin | undefined
+  readonly login: BasicAuthLogin | undefined
   readonly headersTimeoutMs: number
-  readonly body: StatusOptions
+  readonly body: ResponseStatusCheckOptions
   readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
 }
 
@@ -32,8 +32,11 @@ const reconnectWindowMs = 30_000
 /** An attempt that received this many bytes counts as progress. */
 const progressBytes = 1_000_000
 
-/** Implements `OriginClient.openArchive`. */
-export async function openArchive(rules: OriginRules, job: ArchiveJob): Promise<ArchiveStream> {
+/** Implements `OriginClient.openResumableDownload`. */
+export async function openResumableDownload(
+  rules: OriginRequestRules,
+  job: ResumableDownloadOptions,
+): Promise<ArchiveStream> {
   const download = new ResumableDownload(rules, job)
   await download.open()
   return download
@@ -50,17 +53,17 @@ interface Entity {
 }
 
 class ResumableDownload implements ArchiveStream {
-  readonly #rules: OriginRules
-  readonly #job: ArchiveJob
-  readonly #retries: Retries
+  readonly #rules: OriginRequestRules
+  readonly #job: ResumableDownloadOptions
+  readonly #retries: RequestRetrier
   #response: OriginResponse | undefined
   #entity: Entity = { validator: undefined, etag: undefined, size: undefined, resumable: false }
   #received = 0
 
-  constructor(rules: OriginRules, job: ArchiveJob) {
+  constructor(rules: OriginRequestRules, job: ResumableDownloadOptions) {
     this.#rules = rules
     this.#job = job
-    this.#retries = new Retries({ ...job.retry, url: job.url, maxWaitMs })
+    this.#retries = new RequestRetrier({ ...job.retry, url: job.url, maxWaitMs })
   }
 
   get size(): number | undefined {
@@ -71,7 +74,7 @@ class ResumableDownload implements ArchiveStream {
     await this.#retries.run(() => this.#openFromStart())
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<ArchivePiece, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
     for (;;) {
       const before = this.#received
       try {
@@ -83,7 +86,7 @@ class ResumableDownload implements ArchiveStream {
         await this.#retries.pause(error)
       }
       const { retry, url } = this.#job
-      const reopening = new Retries({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
+      const reopening = new RequestRetrier({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
       const resumed = await reopening.run(() => this.#reopen())
       if (resumed) continue
       // Restart even if nothing was received, because the new response may declare another length.
@@ -92,19 +95,22 @@ class ResumableDownload implements ArchiveStream {
     }
   }
 
-  async *#readChunks(): AsyncGenerator<ArchivePiece, void, undefined> {
+  async *#readChunks(): AsyncGenerator<ArchiveChunk, void, undefined> {
     const response = this.#response
     if (response === undefined) throw new Error('an archive can be read only once')
     this.#response = undefined
     const { maxBytes, body } = this.#job
-    for await (const bytes of readBody(response, body)) {
+    for await (const bytes of readDecodedBody(response, body)) {
       this.#received += bytes.length
-      if (this.#received > maxBytes) throw tooLarge(response.url, maxBytes)
+      if (this.#received > maxBytes) throw responseTooLargeError(response.url, maxBytes)
       yield { kind: 'bytes', bytes }
     }
     const { size } = this.#entity
     if (size !== undefined && size !== this.#received) {
-      throw torn(response.url, `the archive has ${this.#received} of the ${size} bytes that were announced`)
+      throw truncatedResponseError(
+        response.url,
+        `the archive has ${this.#received} of the ${size} bytes that were announced`,
+      )
     }
   }
 
@@ -131,7 +137,7 @@ class ResumableDownload implements ArchiveStream {
 
   async #openFromStart(): Promise<void> {
     const response = await this.#send({})
-    if (response.status !== 200) throw await statusFailure(response, this.#job.body)
+    if (response.status !== 200) throw await readUpstreamStatusError(response, this.#job.body)
     this.#begin(response)
   }
 
@@ -139,7 +145,7 @@ class ResumableDownload implements ArchiveStream {
     const entity = readEntity(response)
     if (entity.size !== undefined && entity.size > this.#job.maxBytes) {
       response.body.destroy()
-      throw tooLarge(response.url, this.#job.maxBytes)
+      throw responseTooLargeError(response.url, this.#job.maxBytes)
     }
     this.#entity = entity
     this.#response = response
@@ -147,31 +153,32 @@ class ResumableDownload implements ArchiveStream {
 
   async #send(headers: Readonly<Record<string, string>>): Promise<OriginResponse> {
     const job = this.#job
-    const response = await openResponse(this.#rules, {
+    const response = await requestFollowingRedirects(this.#rules, {
       ...job,
       // An encoded archive cannot be resumed.
       headers: { ...job.headers, 'accept-encoding': 'identity', ...headers },
       signal: job.body.signal,
       maxRedirects,
     })
-    await assertNoOutage(response, job.body)
+    await assertNoOutageOrRateLimit(response, job.body)
     return response
   }
 }
 
 function readEntity(response: OriginResponse): Entity {
-  const etag = findHeader(response, 'etag')
-  const validator = etag?.startsWith('"') ? etag : findHeader(response, 'last-modified')
-  const encoded = contentEncodings(response).length > 0
+  const etag = findResponseHeader(response, 'etag')
+  const validator = etag?.startsWith('"') ? etag : findResponseHeader(response, 'last-modified')
+  const encoded = parseContentEncodings(response).length > 0
   const size = encoded ? undefined : findContentLength(response)
   return { validator, etag, size, resumable: !encoded && (validator !== undefined || size !== undefined) }
 }
 
 /** Whether a response to a range request is the rest of the same archive. */
 function isContinuation(response: OriginResponse, entity: Entity, start: number): boolean {
-  if (response.status !== 206 || contentEncodings(response).length > 0) return false
-  const [, first, last, total] = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findHeader(response, 'content-range') ?? '') ?? []
-  const etag = findHeader(response, 'etag')
+  if (response.status !== 206 || parseContentEncodings(response).length > 0) return false
+  const [, first, last, total] =
+    /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findResponseHeader(response, 'content-range') ?? '') ?? []
+  const etag = findResponseHeader(response, 'etag')
   if (Number(first) !== start || (etag !== undefined && entity.etag !== undefined && etag !== entity.etag)) return false
   if (total !== '*' && Number(last) + 1 !== Number(total)) return false
   return entity.size === undefined || Number(total) === entity.size

@@ -22,6 +22,6 @@ export function parseRetryAfter(header: string | undefined, now: number): number
 }
 
 /** Waits; rejects when the signal fires. */
-export async function wait(ms: number, signal: AbortSignal): Promise<void> {
+export async function abortableSleep(ms: number, signal: AbortSignal): Promise<void> {
   await delay(ms, undefined, { signal, ref: false })
 }

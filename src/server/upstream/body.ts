@@ -1,13 +1,19 @@
 import { performance } from 'node:perf_hooks'
 import { pipeline, Readable, type Transform } from 'node:stream'
 import { createBrotliDecompress, createGunzip, createInflate, createZstdDecompress } from 'node:zlib'
-import { type FailureContext, failureOf, invalid, torn, WaitExceeded } from './failure.ts'
-import type { UpstreamObserver } from './observer.ts'
-import { findHeader, type OriginResponse } from './response.ts'
+import {
+  invalidUpstreamResponseError,
+  toUpstreamError,
+  truncatedResponseError,
+  type UpstreamErrorContext,
+  WaitExceeded,
+} from './failure.ts'
+import type { UpstreamMetricsObserver } from './observer.ts'
+import { findResponseHeader, type OriginResponse } from './response.ts'
 
-export interface BodyOptions {
+export interface BodyReadOptions {
   readonly signal: AbortSignal
-  readonly observer: UpstreamObserver
+  readonly observer: UpstreamMetricsObserver
   /** How long the upstream may send nothing. Time in which no one reads does not count. */
   readonly idleTimeoutMs: number
   /** Lowest average over each `idleTimeoutMs` of waiting; 0 for no minimum. */
@@ -28,8 +34,8 @@ const DECODERS = new Map<string, () => Transform>([
  * The content encodings of a response, outermost last. Like clients, this ignores unknown encodings, because object
  * stores echo whatever was set at upload, such as `aws-chunked` or `UTF-8`.
  */
-export function contentEncodings(response: OriginResponse): readonly string[] {
-  const header = findHeader(response, 'content-encoding') ?? ''
+export function parseContentEncodings(response: OriginResponse): readonly string[] {
+  const header = findResponseHeader(response, 'content-encoding') ?? ''
   return header
     .split(',')
     .map((name) => name.trim().toLowerCase())
@@ -41,11 +47,11 @@ export function contentEncodings(response: OriginResponse): readonly string[] {
  * @throws MirrorError `UPSTREAM_INVALID` for a broken encoding, or AttemptFailed if the body is truncated, stalled or
  *   too slow
  */
-export async function* readBody(
+export async function* readDecodedBody(
   response: OriginResponse,
-  options: BodyOptions,
+  options: BodyReadOptions,
 ): AsyncGenerator<Buffer, void, undefined> {
-  const context: FailureContext = { url: response.url, signal: options.signal }
+  const context: UpstreamErrorContext = { url: response.url, signal: options.signal }
   try {
     const decoders = createDecoders(response)
     const wire = readWire(response, options)
@@ -58,7 +64,7 @@ export async function* readBody(
 async function* decode(
   wire: AsyncIterable<Buffer>,
   decoders: readonly Transform[],
-  { url, signal }: FailureContext,
+  { url, signal }: UpstreamErrorContext,
 ): AsyncGenerator<Buffer, void, undefined> {
   let wireError: unknown
   const source = Readable.from(wire, { objectMode: false }).on('error', (error) => {
@@ -69,22 +75,23 @@ async function* decode(
     for await (const chunk of Readable.prototype.iterator.call(decoded)) yield chunk
   } catch (error) {
     if (wireError !== undefined) throw wireError
-    if (signal.aborted) throw failureOf(error, { url, signal })
+    if (signal.aborted) throw toUpstreamError(error, { url, signal })
     // A truncated body without a declared length looks complete. Only its encoding shows that the end is missing.
     if (error instanceof Error && 'code' in error && error.code === 'Z_BUF_ERROR') {
-      throw torn(url, 'the response was interrupted', error)
+      throw truncatedResponseError(url, 'the response was interrupted', error)
     }
-    throw invalid(url, 'its content encoding is broken', error)
+    throw invalidUpstreamResponseError(url, 'its content encoding is broken', error)
   }
 }
 
 function createDecoders(response: OriginResponse): Transform[] {
-  const encodings = contentEncodings(response)
-  if (encodings.length > maxEncodings) throw invalid(response.url, `it has ${encodings.length} content encodings`)
+  const encodings = parseContentEncodings(response)
+  if (encodings.length > maxEncodings)
+    throw invalidUpstreamResponseError(response.url, `it has ${encodings.length} content encodings`)
   return encodings.toReversed().flatMap((encoding) => DECODERS.get(encoding)?.() ?? [])
 }
 
-async function* readWire(response: OriginResponse, options: BodyOptions): AsyncGenerator<Buffer, void, undefined> {
+async function* readWire(response: OriginResponse, options: BodyReadOptions): AsyncGenerator<Buffer, void, undefined> {
   const { body, url } = response
   const { observer, signal, idleTimeoutMs } = options
   const rate = new MinimumRate(options)
@@ -107,8 +114,8 @@ async function* readWire(response: OriginResponse, options: BodyOptions): AsyncG
       yield next.value
     }
   } catch (error) {
-    if (error instanceof WaitExceeded || signal.aborted) throw failureOf(error, { url, signal })
-    throw torn(url, 'the response was interrupted', error)
+    if (error instanceof WaitExceeded || signal.aborted) throw toUpstreamError(error, { url, signal })
+    throw truncatedResponseError(url, 'the response was interrupted', error)
   } finally {
     clearTimeout(timer)
     body.destroy()
@@ -122,7 +129,7 @@ class MinimumRate {
   #waitedMs = 0
   #bytes = 0
 
-  constructor(options: BodyOptions) {
+  constructor(options: BodyReadOptions) {
     this.#windowMs = options.idleTimeoutMs
     this.#minBytesPerSecond = options.minBytesPerSecond
   }

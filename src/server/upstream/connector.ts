@@ -1,10 +1,10 @@
 import { isIP, type LookupFunction } from 'node:net'
 import { checkServerIdentity, type SecureContext } from 'node:tls'
 import { buildConnector } from 'undici'
-import { findRefusal } from './address-guard.ts'
-import { lookUpHost } from './name-lookup.ts'
+import { findBlockedAddressError } from './address-guard.ts'
+import { sharedDnsLookup } from './name-lookup.ts'
 
-export interface ConnectorOptions {
+export interface SsrfSafeConnectorOptions {
   /** The server's name or IP address (IPv6 without brackets), which its certificate must cover. */
   readonly hostname: string
   readonly timeoutMs: number
@@ -24,7 +24,7 @@ const addressAttemptMs = 500
  *
  * undici calls the connector only for new sockets, so a pool has one policy for its whole life.
  */
-export function createConnector(options: ConnectorOptions): buildConnector.connector {
+export function createSsrfSafeConnector(options: SsrfSafeConnectorOptions): buildConnector.connector {
   const { address, hostname } = options
   const allowPrivate = options.allowPrivateAddresses || address !== undefined
   const connect = buildConnector({
@@ -40,7 +40,7 @@ export function createConnector(options: ConnectorOptions): buildConnector.conne
     return (target, callback) => connect({ ...target, hostname: address.host, port: String(address.port) }, callback)
   }
   return (target, callback) => {
-    const blocked = isIP(hostname) === 0 ? undefined : findRefusal(hostname, hostname, allowPrivate)
+    const blocked = isIP(hostname) === 0 ? undefined : findBlockedAddressError(hostname, hostname, allowPrivate)
     if (blocked !== undefined) return callback(blocked, null)
     // Returning the socket lets undici cancel the attempt.
     return connect(target, callback)
@@ -49,10 +49,10 @@ export function createConnector(options: ConnectorOptions): buildConnector.conne
 
 function createGuardedLookup(allowPrivate: boolean): LookupFunction {
   return (hostname, lookupOptions, callback) => {
-    lookUpHost(hostname, { ...lookupOptions, all: true }, (error, addresses) => {
+    sharedDnsLookup(hostname, { ...lookupOptions, all: true }, (error, addresses) => {
       if (error !== null || typeof addresses === 'string') return callback(error, '')
       for (const { address } of addresses) {
-        const blocked = findRefusal(hostname, address, allowPrivate)
+        const blocked = findBlockedAddressError(hostname, address, allowPrivate)
         if (blocked !== undefined) return callback(blocked, '')
       }
       if (lookupOptions.all === true) return callback(null, addresses)

@@ -1,4 +1,4 @@
-import { type Authority, authorityOf, parseAuthority } from '../../base/net/authority.ts'
+import { getHostPort, type HostPort, parseHostPort } from '../../base/net/authority.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */
@@ -8,16 +8,16 @@ export interface HostCredentials {
 }
 
 /** The parts of a request, redirected or not, that determine its credentials. */
-export interface CredentialQuery {
+export interface UpstreamAuthTarget {
   readonly url: URL
   /** The URL is on the host of the original request, and the origin itself named that host. */
   readonly trusted: boolean
 }
 
 /** Chooses `Authorization` for each single request, so that no credential reaches another host. */
-export interface Credentials {
+export interface UpstreamAuthSelector {
   /** The header's value, or undefined if this host gets none. */
-  find(query: CredentialQuery): string | undefined
+  find(query: UpstreamAuthTarget): string | undefined
   /** Removes secrets from an error body, because some servers echo the token that they rejected. */
   redact(body: Buffer): Buffer
 }
@@ -27,16 +27,16 @@ export interface Credentials {
  * `host[:port]`, default port 443) are sent to exactly that host and port. At a trusted URL on another host, they take
  * precedence over the origin's token.
  */
-export function createCredentials(
+export function createUpstreamAuthSelector(
   hostname: string,
   token: Reloadable<string> | undefined,
   hosts: ReadonlyMap<string, HostCredentials>,
-): Credentials {
-  const own = parseAuthority(hostname)
-  const headers = new Map<Authority, string>()
+): UpstreamAuthSelector {
+  const own = parseHostPort(hostname)
+  const headers = new Map<HostPort, string>()
   for (const [host, credentials] of hosts) {
     const header = formatAuthorization(credentials)
-    if (header !== undefined) headers.set(parseAuthority(host), header)
+    if (header !== undefined) headers.set(parseHostPort(host), header)
   }
   return {
     redact: (body) => {
@@ -45,7 +45,7 @@ export function createCredentials(
       return Buffer.from(secrets.reduce((shown, secret) => shown.replaceAll(secret, '(redacted)'), text))
     },
     find({ url, trusted }) {
-      const authority = authorityOf(url)
+      const authority = getHostPort(url)
       const ownHeader = token && `Bearer ${token()}`
       if (authority === own && ownHeader !== undefined) return ownHeader
       return headers.get(authority) ?? (trusted ? ownHeader : undefined)

@@ -2,40 +2,44 @@ import { z } from 'zod'
 import { isMirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { DiscoveryDocument, findService, type ServiceName } from '../../terraform/protocol/service-discovery.ts'
+import {
+  DiscoveryDocument,
+  findServiceUrl,
+  type RegistryServiceName,
+} from '../../terraform/protocol/service-discovery.ts'
 
 /** Keeps discovery documents across restarts. A failing store is logged and never fails a request. */
-export interface DiscoveryStore {
+export interface DiscoveryDocumentStore {
   /** The last value that was set for the key, or undefined. Unknown content is ignored. */
   get(key: string): Promise<unknown>
   /** `value` is plain JSON. */
   set(key: string, value: unknown): Promise<void>
 }
 
-const SERVICES: readonly ServiceName[] = ['providers.v1', 'modules.v1']
+const SERVICES: readonly RegistryServiceName[] = ['providers.v1', 'modules.v1']
 
-const RememberedDiscovery = z
+const CachedDiscoveryDocument = z
   .object({ fetchedAt: z.number(), document: DiscoveryDocument })
-  .refine(({ document }) => SERVICES.some((service) => findUsable(document, service) !== undefined))
+  .refine(({ document }) => SERVICES.some((service) => findValidServiceUrl(document, service) !== undefined))
 /** A document, and when it was fetched in milliseconds since 1970. */
-export type RememberedDiscovery = z.infer<typeof RememberedDiscovery>
+export type CachedDiscoveryDocument = z.infer<typeof CachedDiscoveryDocument>
 
 /** The last good discovery document of one origin, in memory and in a store for the next start. */
-export class DiscoveryMemory {
+export class DiscoveryDocumentCache {
   readonly #hostname: Hostname
-  readonly #store: DiscoveryStore
+  readonly #store: DiscoveryDocumentStore
   readonly #log: Log
   #loading: Promise<void> | undefined
-  #cached: RememberedDiscovery | undefined
+  #cached: CachedDiscoveryDocument | undefined
 
-  constructor(parts: { hostname: Hostname; store: DiscoveryStore; log: Log }) {
+  constructor(parts: { hostname: Hostname; store: DiscoveryDocumentStore; log: Log }) {
     this.#hostname = parts.hostname
     this.#store = parts.store
     this.#log = parts.log
   }
 
   /** Undefined before the first document; see `load`. */
-  get current(): RememberedDiscovery | undefined {
+  get current(): CachedDiscoveryDocument | undefined {
     return this.#cached
   }
 
@@ -47,7 +51,7 @@ export class DiscoveryMemory {
   }
 
   /** Replaces the document. Never fails. */
-  async save(cached: RememberedDiscovery): Promise<void> {
+  async save(cached: CachedDiscoveryDocument): Promise<void> {
     this.#cached = cached
     try {
       await this.#store.set(this.#key, cached)
@@ -57,8 +61,8 @@ export class DiscoveryMemory {
   }
 
   /** Undefined says nothing about the origin: only a new document can prove that a service does not exist. */
-  findService(service: ServiceName): URL | undefined {
-    return this.#cached && findUsable(this.#cached.document, service)
+  findService(service: RegistryServiceName): URL | undefined {
+    return this.#cached && findValidServiceUrl(this.#cached.document, service)
   }
 
   get #key(): string {
@@ -67,7 +71,7 @@ export class DiscoveryMemory {
 
   async #load(): Promise<void> {
     try {
-      const { success, data } = RememberedDiscovery.safeParse(await this.#store.get(this.#key))
+      const { success, data } = CachedDiscoveryDocument.safeParse(await this.#store.get(this.#key))
       if (success) this.#cached ??= data
     } catch (error) {
       this.#loading = undefined
@@ -82,9 +86,9 @@ export class DiscoveryMemory {
 }
 
 /** The URL of a service; also undefined if no client would use the URL in the document. */
-export function findUsable(document: DiscoveryDocument, service: ServiceName): URL | undefined {
+export function findValidServiceUrl(document: DiscoveryDocument, service: RegistryServiceName): URL | undefined {
   try {
-    return findService(document, service)
+    return findServiceUrl(document, service)
   } catch {
     return undefined
   }

@@ -3,17 +3,26 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findService, parseDiscoveryDocument, type ServiceName } from '../../terraform/protocol/service-discovery.ts'
-import { DiscoveryMemory, type DiscoveryStore, findUsable, type RememberedDiscovery } from './discovery-memory.ts'
-import type { DocumentResponse, OriginClient } from './http-client.ts'
+import {
+  findServiceUrl,
+  parseDiscoveryDocument,
+  type RegistryServiceName,
+} from '../../terraform/protocol/service-discovery.ts'
+import {
+  type CachedDiscoveryDocument,
+  DiscoveryDocumentCache,
+  type DiscoveryDocumentStore,
+  findValidServiceUrl,
+} from './discovery-memory.ts'
+import type { OriginClient, UpstreamMetadataResponse } from './http-client.ts'
 import type { UpstreamRequest } from './provider-upstream.ts'
 
-export interface DiscoveryOptions {
+export interface ServiceDiscoveryOptions {
   readonly hostname: Hostname
   readonly client: OriginClient
   /** Service URLs from the configuration. Services that are named here are never discovered. */
-  readonly overrides: { readonly [service in ServiceName]?: string }
-  readonly memory: DiscoveryStore
+  readonly overrides: { readonly [service in RegistryServiceName]?: string }
+  readonly memory: DiscoveryDocumentStore
   /** How long a document is used without querying again. */
   readonly freshForMs: number
   /** How long a request waits for a refresh before it uses an expired document. */
@@ -44,19 +53,19 @@ class NoDocument extends Error {
  * restarts and outages: if the origin does not send a new one within the grace period, the expired one is used. Only
  * one refresh runs at a time, with its own deadline.
  */
-export class Discovery {
-  readonly #options: DiscoveryOptions
+export class ServiceDiscoveryClient {
+  readonly #options: ServiceDiscoveryOptions
   readonly #wellKnown: string
-  readonly #cache: DiscoveryMemory
-  readonly #revalidator: Revalidator<RememberedDiscovery>
+  readonly #cache: DiscoveryDocumentCache
+  readonly #revalidator: Revalidator<CachedDiscoveryDocument>
   #running = 0
 
-  constructor(options: DiscoveryOptions) {
+  constructor(options: ServiceDiscoveryOptions) {
     this.#options = options
     this.#revalidator = new Revalidator(options)
     this.#wellKnown = `https://${options.hostname}/.well-known/terraform.json`
     const { hostname, memory: store, log } = options
-    this.#cache = new DiscoveryMemory({ hostname, store, log })
+    this.#cache = new DiscoveryDocumentCache({ hostname, store, log })
   }
 
   /**
@@ -65,7 +74,7 @@ export class Discovery {
    * @throws MirrorError `UPSTREAM_*`, or `CONFIGURATION` if the override is not a usable URL
    * @throws MirrorError `UPSTREAM_TIMEOUT` if the signal fires first (or its reason, if that is a MirrorError)
    */
-  async serviceBase(service: ServiceName, request: UpstreamRequest): Promise<{ url: URL }> {
+  async serviceBase(service: RegistryServiceName, request: UpstreamRequest): Promise<{ url: URL }> {
     const override = this.#options.overrides[service]
     if (override !== undefined) return { url: this.#parseOverride(service, override) }
 
@@ -98,8 +107,8 @@ export class Discovery {
     return this.#running > 0 && this.#cache.current === undefined
   }
 
-  #requireService({ document }: RememberedDiscovery, service: ServiceName): { url: URL } {
-    const url = findService(document, service)
+  #requireService({ document }: CachedDiscoveryDocument, service: RegistryServiceName): { url: URL } {
+    const url = findServiceUrl(document, service)
     if (url !== undefined) return { url }
     const { hostname } = this.#options
     const offered = Object.keys(document.services).slice(0, 12).join(', ').slice(0, 300)
@@ -110,9 +119,9 @@ export class Discovery {
     )
   }
 
-  #parseOverride(service: ServiceName, value: string): URL {
+  #parseOverride(service: RegistryServiceName, value: string): URL {
     const document = { url: this.#wellKnown, services: { [service]: value } }
-    const url = findUsable(document, service)
+    const url = findValidServiceUrl(document, service)
     if (url !== undefined) return url
     const key = `origins.${this.#options.hostname}.services.${service}`
     throw new MirrorError('CONFIGURATION', `${key} is not the URL of a service`, { key })
@@ -124,7 +133,7 @@ export class Discovery {
     return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: this.#wellKnown })
   }
 
-  async #refresh(hops: readonly string[], abandoned: AbortSignal): Promise<RememberedDiscovery> {
+  async #refresh(hops: readonly string[], abandoned: AbortSignal): Promise<CachedDiscoveryDocument> {
     const { hostname, log } = this.#options
     this.#running += 1
     try {
@@ -138,7 +147,7 @@ export class Discovery {
     }
   }
 
-  async #fetch(hops: readonly string[], abandoned: AbortSignal): Promise<RememberedDiscovery> {
+  async #fetch(hops: readonly string[], abandoned: AbortSignal): Promise<CachedDiscoveryDocument> {
     const { hostname, client, now } = this.#options
     const response = await client.fetchMetadata({
       url: this.#wellKnown,
@@ -155,15 +164,15 @@ export class Discovery {
       mediaType: response.mediaType,
     })
     // A document that no client can use must not replace a good one.
-    findService(document, 'providers.v1')
-    if (this.#cache.findService('modules.v1') !== undefined) findService(document, 'modules.v1')
+    findServiceUrl(document, 'providers.v1')
+    if (this.#cache.findService('modules.v1') !== undefined) findServiceUrl(document, 'modules.v1')
     const fetched = { fetchedAt: now(), document }
     await this.#cache.save(fetched)
     return fetched
   }
 
   /** If there was a document before, a 404 is an outage: registries behind a broken proxy return 404 for everything. */
-  #statusError(response: DocumentResponse): MirrorError | NoDocument {
+  #statusError(response: UpstreamMetadataResponse): MirrorError | NoDocument {
     const { hostname } = this.#options
     const upstreamUrl = redactUrl(response.url)
     const upstreamStatus = response.status

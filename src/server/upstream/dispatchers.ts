@@ -1,28 +1,28 @@
 import { Agent, type Dispatcher, Pool } from 'undici'
-import { authorityOf, bareHostname, parseAuthority } from '../../base/net/authority.ts'
+import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/net/authority.ts'
 import type { ProxySelector } from '../../base/net/proxy.ts'
-import { createConnector } from './connector.ts'
-import { withLenientResponses } from './lenient-responses.ts'
+import { createSsrfSafeConnector } from './connector.ts'
+import { withLenientHeaderParsing } from './lenient-responses.ts'
 import { createProxyDispatcher, createSocksDispatcher } from './proxy-dispatcher.ts'
-import type { TrustedRoots } from './trusted-roots.ts'
+import type { TlsTrustStore } from './trusted-roots.ts'
 
 /** Clients accept far more than the usual 16 kB. */
 const maxHeaderSize = 1_000_000
 
-export interface DispatcherOptions {
+export interface OriginConnectionPoolOptions {
   /** The origin's `host[:port]`. */
   readonly hostname: string
   readonly address: { readonly host: string; readonly port: number } | undefined
   readonly allowPrivateAddresses: boolean
   readonly proxies: ProxySelector
-  readonly roots: TrustedRoots
+  readonly roots: TlsTrustStore
   readonly connectTimeoutMs: number
   /** Connections to each host. */
   readonly connections: number
 }
 
 /** Metadata requests have their own connections, so that they never wait for long downloads. */
-export interface Dispatchers {
+export interface OriginConnectionPools {
   readonly metadata: Dispatcher
   readonly archives: Dispatcher
 }
@@ -31,17 +31,17 @@ export interface Dispatchers {
  * Creates agents with a pool of connections for each host: guarded, or through a proxy. The origin's own host never
  * uses a proxy if its address is configured. The caller destroys the agents.
  */
-export function createDispatchers(options: DispatcherOptions): Dispatchers {
+export function createOriginConnectionPools(options: OriginConnectionPoolOptions): OriginConnectionPools {
   const create = () =>
     new Agent({ allowH2: false, factory: (origin) => createHostDispatcher(new URL(origin), options) })
   return { metadata: create(), archives: create() }
 }
 
-function createHostDispatcher(url: URL, options: DispatcherOptions): Dispatcher {
+function createHostDispatcher(url: URL, options: OriginConnectionPoolOptions): Dispatcher {
   const { roots, connections, connectTimeoutMs: timeoutMs } = options
-  const authority = authorityOf(url)
+  const authority = getHostPort(url)
   const secureContext = roots.find(authority)
-  const address = authority === parseAuthority(options.hostname) ? options.address : undefined
+  const address = authority === parseHostPort(options.hostname) ? options.address : undefined
   const proxy = address === undefined ? options.proxies.find(url) : undefined
   if (proxy?.kind === 'socks5') {
     return createSocksDispatcher(url, { proxy, connections, maxHeaderSize, timeoutMs, secureContext })
@@ -51,7 +51,7 @@ function createHostDispatcher(url: URL, options: DispatcherOptions): Dispatcher 
     return createProxyDispatcher({ proxy, connections, maxHeaderSize, timeoutMs, secureContext, proxySecureContext })
   }
   const { allowPrivateAddresses } = options
-  const hostname = bareHostname(url)
-  const connect = createConnector({ hostname, timeoutMs, allowPrivateAddresses, secureContext, address })
-  return new Pool(url, { connections, allowH2: false, maxHeaderSize, connect: withLenientResponses(connect) })
+  const hostname = getUnbracketedHostname(url)
+  const connect = createSsrfSafeConnector({ hostname, timeoutMs, allowPrivateAddresses, secureContext, address })
+  return new Pool(url, { connections, allowH2: false, maxHeaderSize, connect: withLenientHeaderParsing(connect) })
 }

@@ -1,30 +1,30 @@
 import type { Dispatcher } from 'undici'
-import { Budget } from '../../base/concurrency/budget.ts'
-import type { BasicLogin } from '../../base/net/basic-login.ts'
+import { ResourceBudget } from '../../base/concurrency/budget.ts'
+import type { BasicAuthLogin } from '../../base/net/basic-login.ts'
 import { ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
-import { contentEncodings, readBody } from './body.ts'
-import { failureOf, tooLarge } from './failure.ts'
-import { hedge } from './hedge.ts'
-import type { DocumentResponse } from './http-client.ts'
-import { JsonOutline } from './json-outline.ts'
-import { type OriginRules, openResponse } from './redirects.ts'
-import { findContentLength, findHeader, mediaTypeOf, type OriginResponse } from './response.ts'
-import { Retries, type RetryOptions } from './retry.ts'
-import { assertNoOutage, type StatusOptions } from './status.ts'
+import { parseContentEncodings, readDecodedBody } from './body.ts'
+import { responseTooLargeError, toUpstreamError } from './failure.ts'
+import { runHedgedRequest } from './hedge.ts'
+import type { UpstreamMetadataResponse } from './http-client.ts'
+import { JsonDepthPruner } from './json-outline.ts'
+import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
+import { findContentLength, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import { RequestRetrier, type RetryOptions } from './retry.ts'
+import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions } from './status.ts'
 
-export interface DocumentJob {
+export interface MetadataFetchOptions {
   readonly url: URL
   readonly dispatcher: Dispatcher
   readonly headers: Readonly<Record<string, string>>
   readonly trusted: boolean
-  readonly login: BasicLogin | undefined
+  readonly login: BasicAuthLogin | undefined
   readonly form?: string | undefined
   readonly maxRedirects: number
   readonly maxBytes: number
   readonly outlineDepth: number | undefined
   readonly memory: DisposableStack | undefined
   readonly headersTimeoutMs: number
-  readonly body: StatusOptions
+  readonly body: ResponseStatusCheckOptions
   readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
 }
 
@@ -39,67 +39,76 @@ const maxKeptBytes = 8_000_000
 const smallBytes = 256_000
 
 // Both totals are for all origins of the process.
-const receiving = new Budget({
+const receiving = new ResourceBudget({
   name: 'large responses from origins (32 MB together)',
   total: 32_000_000,
   maxWaitMs: 30_000,
 })
 /** Parsing and storing a list takes about ten times its size. */
-const parsing = new Budget({ name: 'version lists being parsed (6 MB together)', total: 6_000_000, maxWaitMs: 30_000 })
+const parsing = new ResourceBudget({
+  name: 'version lists being parsed (6 MB together)',
+  total: 6_000_000,
+  maxWaitMs: 30_000,
+})
 
 /** Implements `OriginClient.fetchMetadata`. */
-export async function fetchDocument(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
+export async function fetchMetadataWithRetries(
+  rules: OriginRequestRules,
+  job: MetadataFetchOptions,
+): Promise<UpstreamMetadataResponse> {
   if (job.form !== undefined) {
-    return await new Retries({ ...job.retry, retries: 0, url: job.url, maxWaitMs: 0 }).run(() => fetchOnce(rules, job))
+    return await new RequestRetrier({ ...job.retry, retries: 0, url: job.url, maxWaitMs: 0 }).run(() =>
+      fetchOnce(rules, job),
+    )
   }
-  const retries = new Retries({ ...job.retry, url: job.url, maxWaitMs })
+  const retries = new RequestRetrier({ ...job.retry, url: job.url, maxWaitMs })
   const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
-  return await retries.run(() => hedge(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
+  return await retries.run(() => runHedgedRequest(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
 }
 
-async function fetchOnce(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
-  const response = await openResponse(rules, {
+async function fetchOnce(rules: OriginRequestRules, job: MetadataFetchOptions): Promise<UpstreamMetadataResponse> {
+  const response = await requestFollowingRedirects(rules, {
     ...job,
     headers: { ...job.headers, 'accept-encoding': 'gzip' },
     signal: job.body.signal,
   })
-  await assertNoOutage(response, job.body)
+  await assertNoOutageOrRateLimit(response, job.body)
   const body = response.status < 300 ? await readFullBody(response, job) : await readErrorBody(response, job)
   return {
     url: response.url,
     status: response.status,
-    mediaType: mediaTypeOf(response),
-    terraformGet: findHeader(response, 'x-terraform-get'),
-    errorCode: findHeader(response, ERROR_CODE_HEADER),
+    mediaType: getResponseMediaType(response),
+    terraformGet: findResponseHeader(response, 'x-terraform-get'),
+    errorCode: findResponseHeader(response, ERROR_CODE_HEADER),
     body,
   }
 }
 
 async function readFullBody(
   response: OriginResponse,
-  { maxBytes, outlineDepth, memory, body }: DocumentJob,
+  { maxBytes, outlineDepth, memory, body }: MetadataFetchOptions,
 ): Promise<Buffer> {
   const { url } = response
-  const declaredBytes = contentEncodings(response).length === 0 ? findContentLength(response) : undefined
+  const declaredBytes = parseContentEncodings(response).length === 0 ? findContentLength(response) : undefined
   if (declaredBytes !== undefined && declaredBytes > maxBytes) {
     response.body.destroy()
-    throw tooLarge(url, maxBytes)
+    throw responseTooLargeError(url, maxBytes)
   }
-  const outline = outlineDepth === undefined ? undefined : new JsonOutline(outlineDepth)
+  const outline = outlineDepth === undefined ? undefined : new JsonDepthPruner(outlineDepth)
   const chunks: Buffer[] = []
   let [read, kept] = [0, 0]
-  const reserve = (budget: Budget, bytes: number): Promise<Disposable> =>
+  const reserve = (budget: ResourceBudget, bytes: number): Promise<Disposable> =>
     budget.acquire(bytes, body.signal).catch((error: unknown) => {
-      throw failureOf(error, { url, signal: body.signal })
+      throw toUpstreamError(error, { url, signal: body.signal })
     })
   using shares = new DisposableStack()
-  for await (const received of readBody(response, body)) {
+  for await (const received of readDecodedBody(response, body)) {
     const chunk = outline?.filter(received) ?? received
     const becomesLarge = kept <= smallBytes && kept + chunk.length > smallBytes
     read += received.length
     kept += chunk.length
-    if (read > maxBytes) throw tooLarge(url, maxBytes)
-    if (kept > maxKeptBytes) throw tooLarge(url, maxKeptBytes)
+    if (read > maxBytes) throw responseTooLargeError(url, maxBytes)
+    if (kept > maxKeptBytes) throw responseTooLargeError(url, maxKeptBytes)
     if (becomesLarge) shares.use(await reserve(receiving, Math.min(declaredBytes ?? maxBytes, maxKeptBytes)))
     if (chunk.length > 0) chunks.push(chunk)
   }
@@ -112,11 +121,11 @@ async function readFullBody(
   return Buffer.concat(chunks)
 }
 
-async function readErrorBody(response: OriginResponse, { maxBytes, body }: DocumentJob): Promise<Buffer> {
+async function readErrorBody(response: OriginResponse, { maxBytes, body }: MetadataFetchOptions): Promise<Buffer> {
   const limit = Math.min(maxBytes, maxErrorBytes)
   const chunks: Buffer[] = []
   let length = 0
-  for await (const chunk of readBody(response, body)) {
+  for await (const chunk of readDecodedBody(response, body)) {
     chunks.push(chunk)
     length += chunk.length
     if (length >= limit) break

@@ -1,7 +1,7 @@
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { AddressRefused } from './address-guard.ts'
-import { refused } from './url-rules.ts'
+import { blockedUrlError } from './url-rules.ts'
 
 /** Why a request is retried; the label of a metric. */
 export type RetryReason = 'connection' | 'timeout' | 'torn' | 'status' | 'rate-limit'
@@ -33,7 +33,7 @@ export class WaitExceeded extends Error {
   }
 }
 
-export interface FailureContext {
+export interface UpstreamErrorContext {
   readonly url: URL
   readonly signal: AbortSignal
 }
@@ -42,20 +42,21 @@ export interface FailureContext {
  * Converts any error of a request or a body: to `AttemptFailed` if another attempt makes sense, else to `MirrorError`.
  * If the signal was aborted with a MirrorError, that is the result.
  */
-export function failureOf(error: unknown, context: FailureContext): AttemptFailed | MirrorError {
-  if (context.signal.aborted) return abortOf(context, error)
+export function toUpstreamError(error: unknown, context: UpstreamErrorContext): AttemptFailed | MirrorError {
+  if (context.signal.aborted) return abortedRequestError(context, error)
   if (error instanceof AttemptFailed || isMirrorError(error)) return error
-  if (error instanceof AddressRefused) return refused(context.url, error.reason, error)
+  if (error instanceof AddressRefused) return blockedUrlError(context.url, error.reason, error)
   const code = getErrorCode(error)
   if (lacksSecureRenegotiation(error)) {
     const message = `${context.url.host}, or a firewall in between, does not support secure renegotiation (RFC 5746); to connect anyway, set upstream.allowLegacyTls`
-    return new MirrorError('UPSTREAM_TLS', message, placeOf(context.url))
+    return new MirrorError('UPSTREAM_TLS', message, toUpstreamErrorFields(context.url))
   }
   if (code === 'UND_ERR_PRX_TLS' || certificateCodes.test(code)) return certificateFailure(error, context.url)
   if (error instanceof WaitExceeded || timeoutCodes.has(code)) return timeoutFailure(error, context.url)
   const proxyStatus = parseProxyStatus(error)
   if (proxyStatus !== undefined) return proxyFailure(error, proxyStatus, context.url)
-  if (code === 'UND_ERR_HEADERS_OVERFLOW') return invalid(context.url, 'its headers are too large', error)
+  if (code === 'UND_ERR_HEADERS_OVERFLOW')
+    return invalidUpstreamResponseError(context.url, 'its headers are too large', error)
   return new AttemptFailed(unreachableError(context.url, describeError(error), error), 'connection')
 }
 
@@ -65,8 +66,12 @@ export function lacksSecureRenegotiation(error: unknown): boolean {
 }
 
 /** The error for a response that violates HTTP or the protocol. */
-export function invalid(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_INVALID'> {
-  const fields = placeOf(url)
+export function invalidUpstreamResponseError(
+  url: URL,
+  reason: string,
+  cause?: unknown,
+): MirrorError<'UPSTREAM_INVALID'> {
+  const fields = toUpstreamErrorFields(url)
   return new MirrorError(
     'UPSTREAM_INVALID',
     `The response from ${fields.upstreamUrl} is not usable: ${reason}`,
@@ -75,22 +80,22 @@ export function invalid(url: URL, reason: string, cause?: unknown): MirrorError<
   )
 }
 
-export function tooLarge(url: URL, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
-  const fields = placeOf(url)
+export function responseTooLargeError(url: URL, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
+  const fields = toUpstreamErrorFields(url)
   const message = `The response from ${fields.upstreamUrl} is larger than the limit of ${maxBytes} bytes`
   return new MirrorError('UPSTREAM_TOO_LARGE', message, { ...fields, maxBytes })
 }
 
 /** The retryable error for a body that ended early. */
-export function torn(url: URL, detail: string, cause?: unknown): AttemptFailed {
+export function truncatedResponseError(url: URL, detail: string, cause?: unknown): AttemptFailed {
   return new AttemptFailed(unreachableError(url, detail, cause), 'torn')
 }
 
 /** The error for an aborted caller: the reason of its signal if that is a MirrorError, else `UPSTREAM_TIMEOUT`. */
-export function abortOf({ url, signal }: FailureContext, cause?: unknown): MirrorError {
+export function abortedRequestError({ url, signal }: UpstreamErrorContext, cause?: unknown): MirrorError {
   const reason: unknown = signal.reason
   if (isMirrorError(reason)) return reason
-  const fields = placeOf(url)
+  const fields = toUpstreamErrorFields(url)
   const isDeadline = reason instanceof DOMException && reason.name === 'TimeoutError'
   const why = isDeadline ? 'did not respond completely within the time limit' : 'was abandoned before it responded'
   const last = cause instanceof AttemptFailed ? ` (previous attempt: ${cause.message})` : ''
@@ -98,7 +103,7 @@ export function abortOf({ url, signal }: FailureContext, cause?: unknown): Mirro
 }
 
 /** Host and redacted URL: the fields that most upstream errors share. */
-export function placeOf(url: URL): { host: string; upstreamUrl: string } {
+export function toUpstreamErrorFields(url: URL): { host: string; upstreamUrl: string } {
   return { host: url.host, upstreamUrl: redactUrl(url) }
 }
 
@@ -114,7 +119,7 @@ const certificateCodes =
   /^(ERR_TLS_CERT_|CERT_|CRL_|UNABLE_TO_|SELF_SIGNED_|DEPTH_ZERO_|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH_|HOSTNAME_MISMATCH|ERROR_IN_CERT)/
 
 function certificateFailure(error: unknown, url: URL): MirrorError {
-  const fields = placeOf(url)
+  const fields = toUpstreamErrorFields(url)
   const subject = getErrorCode(error) === 'UND_ERR_PRX_TLS' ? `the proxy for ${url.host}` : url.host
   const message =
     `The certificate of ${subject} is not trusted: ${describeError(error)} (${fields.upstreamUrl}). ` +
@@ -128,7 +133,7 @@ function withoutAdvice(error: unknown): Error {
 }
 
 function timeoutFailure(error: unknown, url: URL): AttemptFailed {
-  const fields = placeOf(url)
+  const fields = toUpstreamErrorFields(url)
   const afterMs = error instanceof WaitExceeded ? { afterMs: error.afterMs } : {}
   const message = `${fields.upstreamUrl} did not respond in time: ${describeError(error)}`
   return new AttemptFailed(new MirrorError('UPSTREAM_TIMEOUT', message, { ...fields, ...afterMs }, error), 'timeout')
@@ -144,7 +149,7 @@ function proxyFailure(error: unknown, status: number, url: URL): AttemptFailed |
 }
 
 function unreachableError(url: URL, why: string, cause: unknown): MirrorError<'UPSTREAM_UNREACHABLE'> {
-  const fields = placeOf(url)
+  const fields = toUpstreamErrorFields(url)
   return new MirrorError('UPSTREAM_UNREACHABLE', `Cannot read ${fields.upstreamUrl}: ${why}`, fields, cause)
 }
 

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
  * work. The first result wins, and the other attempt is aborted.
  * @throws the error of the first attempt
  */
-export async function hedge<T>(
+export async function runHedgedRequest<T>(
   attempt: (signal: AbortSignal) => Promise<T>,
   { afterMs, signal }: { afterMs: number; signal: AbortSignal },
 ): Promise<T> {

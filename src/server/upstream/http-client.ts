@@ -1,7 +1,7 @@
-import type { BasicLogin } from '../../base/net/basic-login.ts'
+import type { BasicAuthLogin } from '../../base/net/basic-login.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
 
-export interface DocumentRequest {
+export interface UpstreamMetadataRequest {
   /** Absolute URL, https (or http where the origin allows it). */
   readonly url: string | URL
   /** Ends the work, all retries and redirects included. */
@@ -23,7 +23,7 @@ export interface DocumentRequest {
    */
   readonly trusted?: boolean
   /** Sent to this URL's host instead of its configured credentials. */
-  readonly login?: BasicLogin | undefined
+  readonly login?: BasicAuthLogin | undefined
   /** URL-encoded fields. They make the request a POST, which is sent only once. */
   readonly form?: string
   /** Tells another mirror that no client needs the item. */
@@ -31,7 +31,7 @@ export interface DocumentRequest {
 }
 
 /** A complete response of any status. */
-export interface DocumentResponse {
+export interface UpstreamMetadataResponse {
   /** After redirects. May carry a secret query. */
   readonly url: URL
   readonly status: number
@@ -44,7 +44,7 @@ export interface DocumentResponse {
   readonly body: Buffer
 }
 
-export interface ArchiveRequest {
+export interface UpstreamArchiveRequest {
   readonly url: string | URL
   readonly signal: AbortSignal
   readonly hops: readonly string[]
@@ -52,7 +52,7 @@ export interface ArchiveRequest {
   /** Sends the origin's own token to this URL's host. See `UpstreamMetadataRequest.trusted`. */
   readonly trusted?: boolean
   /** Sent to this URL's host instead of its configured credentials. */
-  readonly login?: BasicLogin | undefined
+  readonly login?: BasicAuthLogin | undefined
 }
 
 /**
@@ -68,7 +68,7 @@ export interface OriginClient {
    *   `UPSTREAM_RATE_LIMITED`, `UPSTREAM_TOO_LARGE`, `UPSTREAM_REFUSED`, `UPSTREAM_INVALID` (broken encoding, bad
    *   redirect), `OVERLOADED`
    */
-  fetchMetadata(request: DocumentRequest): Promise<DocumentResponse>
+  fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse>
 
   /**
    * Opens an archive, and resolves when the headers of a 200 have arrived. A download that is interrupted, stalled or
@@ -76,7 +76,7 @@ export interface OriginClient {
    * Waits out a rate limit that ends within minutes.
    * @throws the same errors as `fetchMetadata`, also while iterating, and `UPSTREAM_STATUS` for any status but 200
    */
-  openArchive(request: ArchiveRequest): Promise<ArchiveStream>
+  openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream>
 
   /** Closes all connections, including active ones. */
   close(): Promise<void>

@@ -1,10 +1,10 @@
 import {
-  BACKSLASH,
-  CLOSE_ARRAY,
-  CLOSE_OBJECT,
-  OPEN_ARRAY,
-  OPEN_OBJECT,
-  QUOTE,
+  BACKSLASH_BYTE,
+  CLOSE_ARRAY_BYTE,
+  CLOSE_OBJECT_BYTE,
+  OPEN_ARRAY_BYTE,
+  OPEN_OBJECT_BYTE,
+  QUOTE_BYTE,
 } from '../../terraform/protocol/json-size.ts'
 
 /** Longer than any version, date or URL that is accepted. */
@@ -17,7 +17,7 @@ const DEPTH_CHANGES = Int8Array.from({ length: 256 }, (_, byte) => getDepthChang
  * Reduces streaming JSON to an outline: objects and arrays below `maxDepth` become empty, and very long strings are
  * truncated. Valid JSON stays valid. The omitted parts are not validated.
  */
-export class JsonOutline {
+export class JsonDepthPruner {
   readonly #maxDepth: number
   /** `characters` counts those of the current string, and is negative outside of strings. An escape counts as one. */
   #state = { depth: 0, characters: -1, isEscaped: false, hexDigits: 0 }
@@ -38,18 +38,18 @@ export class JsonOutline {
       const byte = chunk[at] ?? 0
       let level = depth
       if (characters < 0) {
-        if (byte === QUOTE) characters = 0
+        if (byte === QUOTE_BYTE) characters = 0
         depth += DEPTH_CHANGES[byte] ?? 0
         // Brackets belong to the outer level, so that a pruned value keeps both of them.
         level = Math.min(level, depth)
       } else if (isEscaped) {
         isEscaped = false
         hexDigits = countHexDigitsAfter(byte)
-      } else if (byte === QUOTE) characters = -1
+      } else if (byte === QUOTE_BYTE) characters = -1
       else if (hexDigits > 0) hexDigits--
       else {
         characters++
-        isEscaped = byte === BACKSLASH
+        isEscaped = byte === BACKSLASH_BYTE
       }
       if (level <= maxDepth && characters <= MAX_STRING_BYTES) kept[length++] = byte
     }
@@ -65,8 +65,8 @@ export class JsonOutline {
 
 /** How a byte outside of a string changes the nesting depth. */
 function getDepthChange(byte: number): number {
-  if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) return 1
-  return byte === CLOSE_ARRAY || byte === CLOSE_OBJECT ? -1 : 0
+  if (byte === OPEN_ARRAY_BYTE || byte === OPEN_OBJECT_BYTE) return 1
+  return byte === CLOSE_ARRAY_BYTE || byte === CLOSE_OBJECT_BYTE ? -1 : 0
 }
 
 /** `escapeLetter` is the byte after a backslash. */

@@ -11,7 +11,7 @@ const FIELD = /^([!#$%&'*+.^_`|~\w-]+):(.*)$/s
  * rejects them and has no lenient mode, so heads are repaired as the parser reads them from the socket.
  * Only for pools without pipelining and without request bodies: every write must start a new exchange.
  */
-export function withLenientResponses(connect: buildConnector.connector): buildConnector.connector {
+export function withLenientHeaderParsing(connect: buildConnector.connector): buildConnector.connector {
   return (target, callback) =>
     connect(target, (...result) => {
       if (result[0] === null) repairHeads(result[1])

@@ -1,15 +1,15 @@
 import type { JsonObject } from '../../base/json.ts'
-import type { ModuleTree } from '../../terraform/module-archive/module-tree.ts'
+import type { ModuleFileTree } from '../../terraform/module-archive/module-tree.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
-import type { ModuleLocation } from '../../terraform/protocol/module-location.ts'
-import type { ModuleVersions } from '../../terraform/protocol/module-versions.ts'
+import type { ModuleDownloadLocation } from '../../terraform/protocol/module-location.ts'
+import type { ModuleVersionList } from '../../terraform/protocol/module-versions.ts'
 import type { UpstreamRequest } from './provider-upstream.ts'
 
 export type {
   ModuleFile,
-  ModuleLimits,
+  ModuleFileTree,
   ModuleRevision,
-  ModuleTree,
+  ModuleSizeLimits,
 } from '../../terraform/module-archive/module-tree.ts'
 
 /**
@@ -21,7 +21,7 @@ export interface ModuleUpstream {
    * All versions that the registry lists. Unreadable ones are omitted and reported.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `UPSTREAM_*`
    */
-  versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersions>
+  versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersionList>
 
   /**
    * Descriptive details of a version, such as its date. Installation needs none of them.
@@ -33,18 +33,18 @@ export interface ModuleUpstream {
    * Where the files of a version are. `spelling` is the version as the registry lists it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `NO_MODULE_SERVICE`, `MODULE_SOURCE_REFUSED`, `UPSTREAM_*`
    */
-  locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleLocation>
+  locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleDownloadLocation>
 
   /**
    * Fetches the files. The caller disposes of the tree. The signal is the only time limit.
    * @throws MirrorError `MODULE_SOURCE_REFUSED`, `MODULE_INVALID`, `CHECKSUM_MISMATCH`, `UPSTREAM_*`, `STORAGE_*`
    */
-  open(location: ModuleLocation, request: UpstreamRequest): Promise<ModuleTree>
+  open(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleFileTree>
 
   /**
    * The commit that a git source points to now, without fetching files; undefined for sources that cannot move
    * (archives, fixed commits).
    * @throws MirrorError `UPSTREAM_*`
    */
-  currentCommit(location: ModuleLocation, request: UpstreamRequest): Promise<string | undefined>
+  currentCommit(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<string | undefined>
 }

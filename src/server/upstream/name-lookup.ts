@@ -6,13 +6,13 @@ import type { LookupFunction } from 'node:net'
 const MAX_FAILURE_MS = 10_000
 
 /** The addresses of a host. */
-export type NameLookup = (hostname: string) => Promise<LookupAddress[]>
+export type DnsLookup = (hostname: string) => Promise<LookupAddress[]>
 
 /**
  * Lets concurrent callers share one lookup for each name. A lookup that gets no response occupies a thread for many
  * seconds, while other names wait for a free thread. So a failure is cached for as long as it took.
  */
-export function shareLookups(find: NameLookup, now: () => number = () => performance.now()): NameLookup {
+export function deduplicateDnsLookups(find: DnsLookup, now: () => number = () => performance.now()): DnsLookup {
   const running = new Map<string, Promise<LookupAddress[]>>()
   return (hostname) => {
     const known = running.get(hostname)
@@ -26,10 +26,10 @@ export function shareLookups(find: NameLookup, now: () => number = () => perform
   }
 }
 
-const findAddresses = shareLookups((hostname) => lookup(hostname, { all: true }))
+const findAddresses = deduplicateDnsLookups((hostname) => lookup(hostname, { all: true }))
 
 /** Finds the addresses of a host for a socket. All sockets of the process share their look-ups. */
-export const lookUpHost: LookupFunction = (hostname, { all }, callback) => {
+export const sharedDnsLookup: LookupFunction = (hostname, { all }, callback) => {
   findAddresses(hostname).then(
     (addresses) => {
       if (all === true) callback(null, addresses)

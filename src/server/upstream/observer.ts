@@ -1,7 +1,7 @@
 import type { RetryReason } from './failure.ts'
 
 /** Receives events of upstream requests, for metrics. Methods must not throw. */
-export interface UpstreamObserver {
+export interface UpstreamMetricsObserver {
   /** 1 when a request is sent; -1 when its response is complete or has failed. */
   sending(host: string, change: 1 | -1): void
   /** One request; each redirect counts separately. `status` is `error` if there was no response. */

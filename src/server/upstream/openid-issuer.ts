@@ -4,21 +4,21 @@ import { MirrorError } from '../../base/errors.ts'
 import { parseJson } from '../../base/json.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { LoginEndpoints } from '../../terraform/protocol/login.ts'
-import type { DocumentRequest, OriginClient } from './http-client.ts'
+import type { OriginClient, UpstreamMetadataRequest } from './http-client.ts'
 
 const MAX_BYTES = 1_000_000
 
 /** A JSON Web Key Set with at least one usable key. Parsing drops other entries, and normalizes the keys. */
-export const KeySet = z.object({
+export const JsonWebKeySet = z.object({
   keys: z
     .array(z.unknown())
     .transform((keys) => keys.flatMap(readKey))
     .refine((keys) => keys.length > 0),
 })
-export type KeySet = z.infer<typeof KeySet>
+export type JsonWebKeySet = z.infer<typeof JsonWebKeySet>
 
 /** Reads JSON of a known shape; undefined if the text is anything else. */
-export function parseJsonAs<T>(schema: z.ZodType<T>, text: string): T | undefined {
+export function parseJsonWithSchema<T>(schema: z.ZodType<T>, text: string): T | undefined {
   return schema.safeParse(parseJson(text)).data
 }
 
@@ -30,16 +30,16 @@ export async function fetchIssuerKeys(
   { issuer, keysUrl }: { readonly issuer: string; readonly keysUrl?: string },
   client: OriginClient,
   signal: AbortSignal,
-): Promise<KeySet> {
+): Promise<JsonWebKeySet> {
   const fetchJson = createJsonFetcher(client, signal)
-  if (keysUrl !== undefined) return await fetchJson(keysUrl, KeySet, 'a JSON Web Key Set')
+  if (keysUrl !== undefined) return await fetchJson(keysUrl, JsonWebKeySet, 'a JSON Web Key Set')
   const base = issuer.replace(/\/$/, '')
   const discovery = await fetchJson(
     `${base}/.well-known/openid-configuration`,
     z.object({ issuer: z.literal([base, `${base}/`]), jwks_uri: z.string() }),
     `the OpenID configuration of the issuer ${issuer}; if its "issuer" differs from that of the tokens, set "keysUrl"`,
   )
-  return await fetchJson(discovery.jwks_uri, KeySet, 'a JSON Web Key Set')
+  return await fetchJson(discovery.jwks_uri, JsonWebKeySet, 'a JSON Web Key Set')
 }
 
 /**
@@ -60,7 +60,7 @@ export function fetchLoginEndpoints(
  * @throws MirrorError `UPSTREAM_*`
  */
 export async function postToIssuer(
-  request: Pick<DocumentRequest, 'url' | 'form' | 'login' | 'signal'>,
+  request: Pick<UpstreamMetadataRequest, 'url' | 'form' | 'login' | 'signal'>,
   client: OriginClient,
 ): Promise<Response> {
   const limits = { hops: [], maxBytes: MAX_BYTES, maxRedirects: 0, trusted: true }
@@ -81,7 +81,7 @@ function createJsonFetcher(client: OriginClient, signal: AbortSignal) {
       const message = `${fields.upstreamUrl} returned ${response.status}; check "issuer", "keysUrl" and "tokenFile" of the identity`
       throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: response.status })
     }
-    const document = parseJsonAs(schema, response.body.toString())
+    const document = parseJsonWithSchema(schema, response.body.toString())
     if (document !== undefined) return document
     const reason = `it is not ${what}`
     throw new MirrorError('UPSTREAM_INVALID', `${fields.upstreamUrl} cannot be used: ${reason}`, { ...fields, reason })

@@ -1,23 +1,28 @@
-import { Budget } from '../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../base/concurrency/budget.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { createProxySelector, type ProxySettings } from '../../base/net/proxy.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
-import { formatHops, HOPS_HEADER } from '../../terraform/protocol/hops.ts'
+import { formatHopsHeader, HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { PROBE_HEADER } from '../../terraform/protocol/probe.ts'
-import { openArchive } from './archive.ts'
-import { createCredentials } from './credentials.ts'
-import type { DispatcherOptions, Dispatchers } from './dispatchers.ts'
-import { fetchDocument } from './document.ts'
-import type { ArchiveRequest, DocumentRequest, DocumentResponse, OriginClient } from './http-client.ts'
-import type { UpstreamObserver } from './observer.ts'
+import { openResumableDownload } from './archive.ts'
+import { createUpstreamAuthSelector } from './credentials.ts'
+import type { OriginConnectionPoolOptions, OriginConnectionPools } from './dispatchers.ts'
+import { fetchMetadataWithRetries } from './document.ts'
+import type {
+  OriginClient,
+  UpstreamArchiveRequest,
+  UpstreamMetadataRequest,
+  UpstreamMetadataResponse,
+} from './http-client.ts'
+import type { UpstreamMetricsObserver } from './observer.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
-import { RateLimits } from './rate-limits.ts'
-import type { OriginRules } from './redirects.ts'
-import type { StatusOptions } from './status.ts'
-import { createTrustedRoots } from './trusted-roots.ts'
-import { createUrlRules } from './url-rules.ts'
+import { HostRateLimitTracker } from './rate-limits.ts'
+import type { OriginRequestRules } from './redirects.ts'
+import type { ResponseStatusCheckOptions } from './status.ts'
+import { createTlsTrustStore } from './trusted-roots.ts'
+import { createOutboundUrlGuard } from './url-rules.ts'
 
 export interface OriginClientOptions {
   /** The origin's host as in provider addresses. */
@@ -58,7 +63,7 @@ export interface OriginClientOptions {
   readonly retries: number
   /** Connections to each host, counted separately for metadata and archives. */
   readonly concurrency: number
-  readonly observer: UpstreamObserver
+  readonly observer: UpstreamMetricsObserver
   readonly log: Log
   readonly random?: () => number
   readonly now?: () => number
@@ -78,32 +83,32 @@ export function createOriginClient(options: OriginClientOptions): OriginClient {
 
 class GuardedOriginClient implements OriginClient {
   readonly #options: OriginClientOptions
-  readonly #rules: OriginRules
-  readonly #dispatcherOptions: DispatcherOptions
-  #dispatchers: Promise<Dispatchers> | undefined
-  readonly #pending: Budget
+  readonly #rules: OriginRequestRules
+  readonly #dispatcherOptions: OriginConnectionPoolOptions
+  #dispatchers: Promise<OriginConnectionPools> | undefined
+  readonly #pending: ResourceBudget
   readonly #closing = new AbortController()
 
   constructor(options: OriginClientOptions) {
     this.#options = options
     this.#rules = createRules(options)
     const name = `pending requests to ${options.hostname} (${maxPendingRequests})`
-    this.#pending = new Budget({ name, total: maxPendingRequests, maxWaitMs: 0, maxWaiting: 0 })
+    this.#pending = new ResourceBudget({ name, total: maxPendingRequests, maxWaitMs: 0, maxWaiting: 0 })
     this.#dispatcherOptions = {
       ...options,
       address: options.address,
       proxies: createProxySelector(options.proxy),
-      roots: createTrustedRoots(options.ca, options.hosts, options.allowLegacyTls),
+      roots: createTlsTrustStore(options.ca, options.hosts, options.allowLegacyTls),
       connections: options.concurrency,
     }
   }
 
-  async fetchMetadata(request: DocumentRequest): Promise<DocumentResponse> {
+  async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
     const { accept = 'application/json', maxBytes, maxRedirects = defaultMaxRedirects, trusted = false } = request
     const url = this.#parseUrl(request.url)
     using _pending = await this.#pending.acquire()
     const { metadata: dispatcher } = await this.#connect()
-    return await fetchDocument(this.#rules, {
+    return await fetchMetadataWithRetries(this.#rules, {
       url,
       dispatcher,
       headers: { ...this.#headers(request.hops), accept, ...(request.isProbe && { [PROBE_HEADER]: '1' }) },
@@ -119,10 +124,10 @@ class GuardedOriginClient implements OriginClient {
     })
   }
 
-  async openArchive(request: ArchiveRequest): Promise<ArchiveStream> {
+  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream> {
     const url = this.#parseUrl(request.url)
     const { archives: dispatcher } = await this.#connect()
-    return await openArchive(this.#rules, {
+    return await openResumableDownload(this.#rules, {
       url,
       dispatcher,
       headers: { ...this.#headers(request.hops), accept: '*/*' },
@@ -142,10 +147,10 @@ class GuardedOriginClient implements OriginClient {
   }
 
   /** At the first request: loading undici takes 20 ms and 7 MB, and a mirror with everything cached never needs it. */
-  #connect(): Promise<Dispatchers> {
+  #connect(): Promise<OriginConnectionPools> {
     this.#closing.signal.throwIfAborted()
-    this.#dispatchers ??= import('./dispatchers.ts').then(({ createDispatchers }) =>
-      createDispatchers(this.#dispatcherOptions),
+    this.#dispatchers ??= import('./dispatchers.ts').then(({ createOriginConnectionPools }) =>
+      createOriginConnectionPools(this.#dispatcherOptions),
     )
     return this.#dispatchers
   }
@@ -154,7 +159,15 @@ class GuardedOriginClient implements OriginClient {
     const { observer, log, retries, idleTimeoutMs, random = Math.random, now = Date.now } = this.#options
     const signal = AbortSignal.any([callerSignal, this.#closing.signal])
     const { rateLimits, credentials } = this.#rules
-    const body: StatusOptions = { signal, observer, idleTimeoutMs, minBytesPerSecond, rateLimits, credentials, now }
+    const body: ResponseStatusCheckOptions = {
+      signal,
+      observer,
+      idleTimeoutMs,
+      minBytesPerSecond,
+      rateLimits,
+      credentials,
+      now,
+    }
     return { body, retry: { signal, retries, observer, log, random } }
   }
 
@@ -162,7 +175,7 @@ class GuardedOriginClient implements OriginClient {
     return {
       'user-agent': this.#options.userAgent,
       'x-terraform-version': this.#options.terraformVersion,
-      [HOPS_HEADER]: formatHops(hops, this.#options.instanceId),
+      [HOPS_HEADER]: formatHopsHeader(hops, this.#options.instanceId),
     }
   }
 
@@ -182,15 +195,15 @@ class GuardedOriginClient implements OriginClient {
   }
 }
 
-function createRules(options: OriginClientOptions): OriginRules {
+function createRules(options: OriginClientOptions): OriginRequestRules {
   return {
-    assertUrlAllowed: createUrlRules({
+    assertUrlAllowed: createOutboundUrlGuard({
       ...options,
       hasAddress: options.address !== undefined,
       allowedHosts: options.allowedHosts,
     }),
-    credentials: createCredentials(options.hostname, options.token, options.hosts),
-    rateLimits: new RateLimits(options.now ?? Date.now),
+    credentials: createUpstreamAuthSelector(options.hostname, options.token, options.hosts),
+    rateLimits: new HostRateLimitTracker(options.now ?? Date.now),
     observer: options.observer,
   }
 }

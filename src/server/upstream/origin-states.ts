@@ -3,7 +3,7 @@ import { type ErrorCode, isMirrorError } from '../../base/errors.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 
 /** Receives the result of each request to one origin. Methods never throw. */
-export interface OriginWatch {
+export interface OriginHealthRecorder {
   /** The origin responded, possibly that something does not exist. */
   responded(): void
   /** The request failed. Errors that are not the origin's fault are ignored. */
@@ -11,7 +11,7 @@ export interface OriginWatch {
 }
 
 /** The state of an in-house origin's `keys` or `signingKeyFile`. */
-export interface KeyState {
+export interface SigningKeyStatus {
   /** False if new versions of providers cannot be served. */
   readonly isUsable: boolean
   /** Null if the key never expires, is revoked or cannot be read, and for `keys`. */
@@ -21,17 +21,17 @@ export interface KeyState {
 }
 
 /** A cached item. Its name begins with the host of its origin. */
-export interface CachedName {
+export interface CachedItemName {
   readonly name: string
   readonly kind: ItemKind
 }
 
-export interface OriginStatesParts {
+export interface OriginHealthTrackerParts {
   /** As configured. */
   readonly origins: Readonly<Record<string, { readonly verification: Pick<OriginState, 'signatures'> }>>
   /** The configured origin of a host; undefined if it has none. */
   readonly findOriginKey: (hostname: string) => string | undefined
-  readonly getSigningKeyStatus?: (hostname: string) => KeyState | undefined
+  readonly getSigningKeyStatus?: (hostname: string) => SigningKeyStatus | undefined
   /** Milliseconds since 1970. */
   readonly now: () => number
 }
@@ -40,17 +40,17 @@ export interface OriginStatesParts {
  * The health of each configured origin since the start, in the order of the configuration. Hosts that match a pattern
  * share one state, so their number is fixed.
  */
-export class OriginStates {
-  #parts: OriginStatesParts
+export class OriginHealthTracker {
+  #parts: OriginHealthTrackerParts
   readonly #records = new Map<string, OriginRecord>()
 
-  constructor(parts: OriginStatesParts) {
+  constructor(parts: OriginHealthTrackerParts) {
     this.#parts = parts
     this.configure(parts.origins)
   }
 
   /** Replaces the configured origins. Those that stay keep their state. */
-  configure(origins: OriginStatesParts['origins']): void {
+  configure(origins: OriginHealthTrackerParts['origins']): void {
     this.#parts = { ...this.#parts, origins }
     for (const host of Object.keys(origins)) {
       if (!this.#records.has(host)) this.#records.set(host, new OriginRecord(this.#parts.now))
@@ -58,7 +58,7 @@ export class OriginStates {
   }
 
   /** The recorder for requests to a host. Hosts that belong to no configured origin are not recorded. */
-  getRecorder(hostname: string): OriginWatch {
+  getRecorder(hostname: string): OriginHealthRecorder {
     return this.#find(hostname) ?? new OriginRecord(this.#parts.now)
   }
 
@@ -68,7 +68,7 @@ export class OriginStates {
   }
 
   /** All current states. `cached` are all cached items; it is read once. */
-  list(cached: Iterable<CachedName>): OriginState[] {
+  list(cached: Iterable<CachedItemName>): OriginState[] {
     const counts = this.#count(cached)
     return Object.entries(this.#parts.origins).map(([host, { verification }]) => ({
       host,
@@ -85,7 +85,7 @@ export class OriginStates {
     return key === undefined ? undefined : this.#records.get(key)
   }
 
-  #count(cached: Iterable<CachedName>): Map<string, number> {
+  #count(cached: Iterable<CachedItemName>): Map<string, number> {
     const byHost = new Map<string, number>()
     for (const { name, kind } of cached) add(byHost, `${kind} ${name.slice(0, name.indexOf('/'))}`, 1)
     const byKey = new Map<string, number>()
@@ -98,7 +98,7 @@ export class OriginStates {
   }
 }
 
-class OriginRecord implements OriginWatch {
+class OriginRecord implements OriginHealthRecorder {
   readonly #now: () => number
   #health: 'unknown' | 'well' | 'failing' = 'unknown'
   #lastResponseAt: number | undefined

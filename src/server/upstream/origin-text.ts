@@ -9,7 +9,7 @@ const URLS = /(?<![a-z])[a-z]+:\/\/[^\s"'<>]+/gi
  * object store (`{"errors":["…"]}`, `{"message":"…"}`, `{"error":"…"}`). One short line without control characters and
  * without the secret parts of URLs. Undefined if there is no readable explanation.
  */
-export function findOriginText(body: Buffer, format: 'json' | 'text'): string | undefined {
+export function extractOriginErrorMessage(body: Buffer, format: 'json' | 'text'): string | undefined {
   const text = body.toString('utf8')
   const line = (format === 'json' ? findMessage(text) : text)
     .replaceAll(/[\p{C}\s]+/gu, ' ')

@@ -1,7 +1,7 @@
 import type { UpstreamRequest } from './provider-upstream.ts'
 
 /** What a sidecar needs from its parent, besides the protocols of an origin. */
-export interface Parent {
+export interface ParentMirror {
   readonly host: string
   /** Fetches a path below the parent's URL. @throws MirrorError for any status but 200 */
   get(path: string, request: UpstreamRequest): Promise<Buffer>

@@ -1,8 +1,8 @@
 import type { JsonObject } from '../../base/json.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { ProviderVersions } from '../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatform, ReleaseClaim } from '../../terraform/protocol/release-claim.ts'
+import type { ProviderVersionList } from '../../terraform/protocol/provider-versions.ts'
+import type { PublishedPlatform, UnverifiedRelease } from '../../terraform/protocol/release-claim.ts'
 
 /** What every request to an upstream needs. */
 export interface UpstreamRequest {
@@ -18,7 +18,7 @@ export interface UpstreamRequest {
 }
 
 /** Which part of a release to request. */
-export interface ReleaseQuery {
+export interface ProviderReleaseQuery {
   readonly address: ProviderAddress
   /** The version in the spelling that the origin lists. */
   readonly spelling: string
@@ -39,16 +39,16 @@ export interface ReleaseQuery {
  * A part of an archive that is being received. `restart` means that the upstream could not resume: discard all bytes so
  * far, because the archive starts again.
  */
-export type ArchivePiece = { readonly kind: 'bytes'; readonly bytes: Buffer } | { readonly kind: 'restart' }
+export type ArchiveChunk = { readonly kind: 'bytes'; readonly bytes: Buffer } | { readonly kind: 'restart' }
 
 /** An archive that is being received. Leaving the loop early closes the connection. Can be read once. */
-export interface ArchiveStream extends AsyncIterable<ArchivePiece> {
+export interface ArchiveStream extends AsyncIterable<ArchiveChunk> {
   /** Length of the decoded archive in bytes, if the upstream declared it. */
   readonly size: number | undefined
 }
 
 /** An archive as a release record names it. Most origins need only its URL. */
-export type WantedArchive = Pick<PublishedPlatform, 'archiveUrl'> &
+export type UpstreamArchiveLocation = Pick<PublishedPlatform, 'archiveUrl'> &
   Partial<Pick<PublishedPlatform, 'filename' | 'documentUrl'>> & { readonly digest?: string }
 
 /**
@@ -60,7 +60,7 @@ export interface ProviderUpstream {
    * All versions that the upstream lists. Unreadable ones are omitted and reported.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
-  versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions>
+  versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList>
 
   /**
    * Descriptive details of one version: description, source and publication time. Not every registry has them.
@@ -74,11 +74,11 @@ export interface ProviderUpstream {
    * single platforms and of the checksums are part of the result. Only a total failure (discovery) is thrown.
    * @throws MirrorError `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
-  release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim>
+  release(query: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease>
 
   /**
    * Opens the archive that `published` names. Failed transfers are resumed or retried. The caller checks the digest.
    * @throws MirrorError `UPSTREAM_*`, also while iterating
    */
-  openArchive(published: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream>
+  openArchive(published: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream>
 }

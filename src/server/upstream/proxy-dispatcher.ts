@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { buildConnector, type Dispatcher, Pool, ProxyAgent } from 'undici'
-import { bareHostname } from '../../base/net/authority.ts'
+import { getUnbracketedHostname } from '../../base/net/authority.ts'
 import type { HttpProxy } from '../../base/net/proxy.ts'
 import { connectThroughSocks, type SocksProxy } from '../../base/net/socks.ts'
-import { withLenientResponses } from './lenient-responses.ts'
-import { lookUpHost } from './name-lookup.ts'
+import { withLenientHeaderParsing } from './lenient-responses.ts'
+import { sharedDnsLookup } from './name-lookup.ts'
 
 export interface ProxyDispatcherOptions<Proxy> {
   readonly proxy: Proxy
@@ -34,7 +34,7 @@ export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Disp
     proxyTls: {
       allowH2: false,
       timeout: timeoutMs,
-      lookup: lookUpHost,
+      lookup: sharedDnsLookup,
       secureContext: proxySecureContext,
     },
     // Limits the wait for a proxy that never responds to a CONNECT.
@@ -43,7 +43,7 @@ export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Disp
       return new Pool(origin, { connect: withProxyInErrors(proxy.url, connect), headersTimeout: timeoutMs })
     },
     factory: (origin, poolOptions) => {
-      const connect = withLenientResponses((poolOptions as { connect: buildConnector.connector }).connect)
+      const connect = withLenientHeaderParsing((poolOptions as { connect: buildConnector.connector }).connect)
       return new Pool(origin, { ...poolOptions, connections, maxHeaderSize, connect })
     },
   })
@@ -55,13 +55,13 @@ export function createSocksDispatcher(url: URL, options: ProxyDispatcherOptions<
   const startTls = buildConnector({ allowH2: false, timeout: timeoutMs, secureContext })
   const port = Number(url.port || (url.protocol === 'http:' ? 80 : 443))
   const connect: buildConnector.connector = (target, callback) => {
-    connectThroughSocks(proxy, { host: bareHostname(url), port }, timeoutMs).then(
+    connectThroughSocks(proxy, { host: getUnbracketedHostname(url), port }, timeoutMs).then(
       (socket) =>
         url.protocol === 'http:' ? callback(null, socket) : startTls({ ...target, httpSocket: socket }, callback),
       (error: Error) => callback(error, null),
     )
   }
-  return new Pool(url, { connections, allowH2: false, maxHeaderSize, connect: withLenientResponses(connect) })
+  return new Pool(url, { connections, allowH2: false, maxHeaderSize, connect: withLenientHeaderParsing(connect) })
 }
 
 /** Wraps a proxy's connector, so that a connection error names the proxy and the settings that select it. */

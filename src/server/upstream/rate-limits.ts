@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
-import { type Authority, authorityOf } from '../../base/net/authority.ts'
+import { getHostPort, type HostPort } from '../../base/net/authority.ts'
 import { parseRetryAfter } from './backoff.ts'
-import { AttemptFailed, placeOf } from './failure.ts'
-import { findHeader, type OriginResponse } from './response.ts'
+import { AttemptFailed, toUpstreamErrorFields } from './failure.ts'
+import { findResponseHeader, type OriginResponse } from './response.ts'
 
 /** The first pause if a response does not say how long the limit lasts. Each further one is twice as long. */
 const FIRST_PAUSE_MS = 1_000
@@ -18,8 +18,8 @@ interface Pause {
 }
 
 /** Tracks which hosts are rate limiting us. No request is sent before a limit ends, because that would prolong it. */
-export class RateLimits {
-  readonly #pauses = new Map<Authority, Pause>()
+export class HostRateLimitTracker {
+  readonly #pauses = new Map<HostPort, Pause>()
   readonly #now: () => number
 
   constructor(now: () => number) {
@@ -28,7 +28,7 @@ export class RateLimits {
 
   /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
   assertNotPaused(url: URL): void {
-    const pause = this.#pauses.get(authorityOf(url))
+    const pause = this.#pauses.get(getHostPort(url))
     if (pause !== undefined && this.#isActive(pause))
       throw rateLimitedFailure(url, pause.status, pause.untilMs - this.#now())
   }
@@ -39,7 +39,7 @@ export class RateLimits {
    */
   assertNotLimited(response: OriginResponse): void {
     const { status, url } = response
-    const authority = authorityOf(url)
+    const authority = getHostPort(url)
     const previous = this.#pauses.get(authority)
     const isPaused = previous !== undefined && this.#isActive(previous)
     if (!isRateLimitResponse(response)) {
@@ -54,7 +54,7 @@ export class RateLimits {
    * lasts according to the host.
    */
   add(url: URL, status: number, declaredMs?: number): AttemptFailed {
-    const authority = authorityOf(url)
+    const authority = getHostPort(url)
     const previous = this.#pauses.get(authority)
     // Requests that were sent at the same time are limited together. That is one limit, not several.
     if (declaredMs === undefined && previous !== undefined && this.#isActive(previous))
@@ -73,8 +73,8 @@ export class RateLimits {
 
   #readPauseMs(response: OriginResponse): number | undefined {
     const now = this.#now()
-    const retryAfterMs = parseRetryAfter(findHeader(response, 'retry-after'), now)
-    const reset = Number(findHeader(response, 'x-ratelimit-reset') ?? Number.NaN)
+    const retryAfterMs = parseRetryAfter(findResponseHeader(response, 'retry-after'), now)
+    const reset = Number(findResponseHeader(response, 'x-ratelimit-reset') ?? Number.NaN)
     const resetMs = reset > MAX_RESET_FROM_NOW ? reset * 1_000 - now : reset * 1_000
     const pauseMs = retryAfterMs ?? resetMs
     return pauseMs > 0 ? Math.min(pauseMs, MAX_PAUSE_MS) : undefined
@@ -91,11 +91,14 @@ export class RateLimits {
 function isRateLimitResponse(response: OriginResponse): boolean {
   if (response.status === 429) return true
   if (response.status !== 403) return false
-  return findHeader(response, 'retry-after') !== undefined || findHeader(response, 'x-ratelimit-remaining') === '0'
+  return (
+    findResponseHeader(response, 'retry-after') !== undefined ||
+    findResponseHeader(response, 'x-ratelimit-remaining') === '0'
+  )
 }
 
 function rateLimitedFailure(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
-  const fields = placeOf(url)
+  const fields = toUpstreamErrorFields(url)
   const seconds = Math.ceil(retryAfterMs / 1_000)
   const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${fields.upstreamUrl}); the next request is sent in ${seconds} s`
   const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...fields, upstreamStatus, retryAfterMs })

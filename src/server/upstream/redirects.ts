@@ -1,26 +1,26 @@
 import { performance } from 'node:perf_hooks'
 import type { Dispatcher } from 'undici'
-import { type BasicLogin, formatBasic } from '../../base/net/basic-login.ts'
-import type { CredentialQuery, Credentials } from './credentials.ts'
-import { failureOf, invalid } from './failure.ts'
-import type { UpstreamObserver } from './observer.ts'
-import type { RateLimits } from './rate-limits.ts'
-import { discard, findHeader, mediaTypeOf, type OriginResponse } from './response.ts'
-import type { UrlRules } from './url-rules.ts'
+import { type BasicAuthLogin, formatBasicAuthHeader } from '../../base/net/basic-login.ts'
+import type { UpstreamAuthSelector, UpstreamAuthTarget } from './credentials.ts'
+import { invalidUpstreamResponseError, toUpstreamError } from './failure.ts'
+import type { UpstreamMetricsObserver } from './observer.ts'
+import type { HostRateLimitTracker } from './rate-limits.ts'
+import { discardResponseBody, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import type { OutboundUrlGuard } from './url-rules.ts'
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
 const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i
 
 /** The rules that all requests of one origin share. */
-export interface OriginRules {
-  readonly assertUrlAllowed: UrlRules
-  readonly credentials: Credentials
-  readonly rateLimits: RateLimits
-  readonly observer: UpstreamObserver
+export interface OriginRequestRules {
+  readonly assertUrlAllowed: OutboundUrlGuard
+  readonly credentials: UpstreamAuthSelector
+  readonly rateLimits: HostRateLimitTracker
+  readonly observer: UpstreamMetricsObserver
 }
 
 /** One request with its redirects. */
-export interface RedirectedRequest {
+export interface RedirectableRequest {
   readonly url: URL
   readonly dispatcher: Dispatcher
   /** Without `Authorization`, which is chosen for each host. */
@@ -30,7 +30,7 @@ export interface RedirectedRequest {
   /** The host of `url` may receive the origin's token. */
   readonly trusted: boolean
   /** For the host of `url`, instead of its configured credentials. */
-  readonly login: BasicLogin | undefined
+  readonly login: BasicAuthLogin | undefined
   /** URL-encoded fields, for a POST instead of a GET. */
   readonly form?: string | undefined
   /** Limit for each request until its headers. */
@@ -41,7 +41,10 @@ export interface RedirectedRequest {
  * Returns the final response. The origin's rules apply to every redirect, and each host gets only its own credentials.
  * @throws MirrorError, or AttemptFailed if a retry may succeed
  */
-export async function openResponse(rules: OriginRules, request: RedirectedRequest): Promise<OriginResponse> {
+export async function requestFollowingRedirects(
+  rules: OriginRequestRules,
+  request: RedirectableRequest,
+): Promise<OriginResponse> {
   const visited = new Set<string>()
   let { url, trusted } = request
   for (;;) {
@@ -51,12 +54,13 @@ export async function openResponse(rules: OriginRules, request: RedirectedReques
       { ...request, url, trusted },
       findAuthorization(rules, request, { url, trusted }),
     )
-    const location = isRedirect(response.status) ? findHeader(response, 'location') : undefined
+    const location = isRedirect(response.status) ? findResponseHeader(response, 'location') : undefined
     if (location === undefined) return response
-    discard(response)
+    discardResponseBody(response)
     const target = parseLocation(location, url)
-    if (visited.has(target.href)) throw invalid(url, 'it redirects in a loop')
-    if (visited.size > request.maxRedirects) throw invalid(url, `it redirects more than ${request.maxRedirects} times`)
+    if (visited.has(target.href)) throw invalidUpstreamResponseError(url, 'it redirects in a loop')
+    if (visited.size > request.maxRedirects)
+      throw invalidUpstreamResponseError(url, `it redirects more than ${request.maxRedirects} times`)
     // Trust ends permanently with the first redirect to another host.
     trusted = trusted && target.origin === url.origin
     url = target
@@ -64,12 +68,14 @@ export async function openResponse(rules: OriginRules, request: RedirectedReques
 }
 
 function findAuthorization(
-  { credentials }: OriginRules,
-  { url: first, login }: RedirectedRequest,
-  query: CredentialQuery,
+  { credentials }: OriginRequestRules,
+  { url: first, login }: RedirectableRequest,
+  query: UpstreamAuthTarget,
 ): string | undefined {
   if (isDowngrade(first, query.url)) return undefined
-  return login !== undefined && query.url.origin === first.origin ? formatBasic(login) : credentials.find(query)
+  return login !== undefined && query.url.origin === first.origin
+    ? formatBasicAuthHeader(login)
+    : credentials.find(query)
 }
 
 /**
@@ -77,8 +83,8 @@ function findAuthorization(
  * some registries require it there. So the likelier variant is sent first, and the other if the response calls for it.
  */
 async function send(
-  rules: OriginRules,
-  request: RedirectedRequest,
+  rules: OriginRequestRules,
+  request: RedirectableRequest,
   authorization: string | undefined,
 ): Promise<OriginResponse> {
   const isSigned = PRESIGNED.test(request.url.search)
@@ -86,18 +92,18 @@ async function send(
   if (authorization === undefined) return response
   const { status } = response
   // S3, Google Cloud Storage and Azure Blob Storage all report errors in XML.
-  const isFromStore = mediaTypeOf(response).endsWith('/xml')
+  const isFromStore = getResponseMediaType(response).endsWith('/xml')
   const triesOther = isSigned
     ? !isFromStore && [401, 403, 404].includes(status)
     : !request.trusted && (status === 400 || (isFromStore && [401, 403].includes(status)))
   if (!triesOther) return response
-  discard(response)
+  discardResponseBody(response)
   return await sendOnce(rules, request, isSigned ? authorization : undefined)
 }
 
 async function sendOnce(
-  rules: OriginRules,
-  request: RedirectedRequest,
+  rules: OriginRequestRules,
+  request: RedirectableRequest,
   authorization: string | undefined,
 ): Promise<OriginResponse> {
   const { url, dispatcher, form, signal, headersTimeoutMs } = request
@@ -129,7 +135,7 @@ async function sendOnce(
   } catch (error) {
     rules.observer.responded(url.host, 'error', performance.now() - started)
     rules.observer.sending(url.host, -1)
-    throw failureOf(error, { url, signal })
+    throw toUpstreamError(error, { url, signal })
   }
 }
 
@@ -143,7 +149,7 @@ function isDowngrade(from: URL, to: URL): boolean {
 
 function parseLocation(location: string, base: URL): URL {
   const target = URL.parse(Buffer.from(location, 'latin1').toString('utf8'), base)
-  if (target === null) throw invalid(base, 'it redirects to an invalid URL')
+  if (target === null) throw invalidUpstreamResponseError(base, 'it redirects to an invalid URL')
   target.hash = ''
   return target
 }

@@ -3,7 +3,7 @@ import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 
 /** The release tags of a repository with their commits. A release tag never moves once it was seen. */
-export type ReleaseTags = ReadonlyMap<string, string>
+export type ReleaseTagCommits = ReadonlyMap<string, string>
 
 /** A release tag that the origin has moved or deleted. */
 export interface MovedTag {
@@ -14,9 +14,9 @@ export interface MovedTag {
   readonly offered: string | undefined
 }
 
-export interface UpdateOptions {
+export interface RepositoryUpdateOptions {
   /** The release tags that were seen before. */
-  readonly releases: ReleaseTags
+  readonly releases: ReleaseTagCommits
   /** A release tag that may follow its origin this time. */
   readonly accepted?: string | undefined
   /** Also fetched, if the origin has them: full ids of commits on no branch, and refs like `refs/pull/7/head`. */
@@ -24,14 +24,14 @@ export interface UpdateOptions {
   /** Gets the address that the origin redirects to, even if it is not followed; undefined if there is no redirect. */
   readonly onListed?: (renamedTo: RepositoryAddress | undefined) => Promise<void>
   /** Records release tags after their commits are fetched, and before clients see them. Returns the tags in effect. */
-  readonly freeze: (releases: ReleaseTags) => Promise<ReleaseTags>
+  readonly freeze: (releases: ReleaseTagCommits) => Promise<ReleaseTagCommits>
   readonly signal: AbortSignal
 }
 
-export interface UpdatedCopy {
+export interface RepositoryUpdateResult {
   /** False if every ref stayed as it was. */
   readonly isChanged: boolean
-  readonly releases: ReleaseTags
+  readonly releases: ReleaseTagCommits
   readonly moved: readonly MovedTag[]
   /** The full names of refs that do not follow the origin, because their names conflict with release tags. */
   readonly overruled: readonly string[]
@@ -44,7 +44,7 @@ export interface UpdatedCopy {
 }
 
 /** All branches and tags of a repository as one file. Unlike a directory, it cannot carry configuration or hooks. */
-export interface Bundle {
+export interface GitBundleInfo {
   readonly digest: Sha256
   /** Bytes. */
   readonly size: number
@@ -57,7 +57,7 @@ export interface Bundle {
 }
 
 /** What a ref of a module source stands for in a copy. */
-export interface ResolvedRef {
+export interface ResolvedGitRef {
   /** The full name of a branch or tag, or else the ID of the commit. */
   readonly ref: string
   readonly commit: string
@@ -68,27 +68,27 @@ export interface ResolvedRef {
 }
 
 /** The refs that pin sets record for a repository, oldest first. Those of the exported set win. */
-export interface ExportedRefs {
-  readonly own: readonly ResolvedRef[]
-  readonly all: readonly ResolvedRef[]
+export interface PinnedRefsForExport {
+  readonly own: readonly ResolvedGitRef[]
+  readonly all: readonly ResolvedGitRef[]
 }
 
 /** `isInClone` is false if a new clone cannot check it out, such as a pull request's ref or a commit on no branch. */
-export type FoundRef = ResolvedRef & { readonly isInClone: boolean }
+export type GitRefLookupResult = ResolvedGitRef & { readonly isInClone: boolean }
 
 /** A bundle in a temporary file. Disposing deletes the file. */
-export interface CreatedBundle extends Bundle, AsyncDisposable {
+export interface TemporaryGitBundle extends GitBundleInfo, AsyncDisposable {
   read(): AsyncIterable<Uint8Array>
 }
 
 /** A bundle from elsewhere. Its digest is not checked yet. */
-export interface IncomingBundle extends Bundle {
+export interface IncomingGitBundle extends GitBundleInfo {
   /** Passes its bytes to `save`. */
   receive(save: (bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>) => Promise<void>): Promise<void>
 }
 
 /** A directory that stands for a commit of another repository. */
-export interface Submodule {
+export interface GitSubmodule {
   readonly path: string
   /** As in `.gitmodules`, so it may be relative. */
   readonly url: string
@@ -98,10 +98,10 @@ export interface Submodule {
 /** The files of a commit by path, with links replaced by their targets. The caller disposes of it. */
 export interface CommitTree extends AsyncDisposable {
   readonly files: ReadonlyMap<string, ModuleFile>
-  readonly submodules: readonly Submodule[]
+  readonly submodules: readonly GitSubmodule[]
 }
 
-export interface CheckOptions {
+export interface RepositoryIntegrityCheckOptions {
   readonly signal: AbortSignal
   /** Awaited after each chunk that was read. */
   readonly onBytes?: (count: number) => Promise<void>
@@ -118,7 +118,7 @@ export interface UploadPackRequest {
 }
 
 /** A complete copy, as it is on the disk. */
-export interface StoredCopy {
+export interface StoredGitRepository {
   readonly address: RepositoryAddress
   /** Disk blocks. */
   readonly bytes: number
@@ -129,12 +129,12 @@ export interface StoredCopy {
 }
 
 /** Bare copies of git repositories on the disk. */
-export interface RepositoryCopies {
+export interface GitRepositoryStore {
   /** Lists every complete copy, and deletes the remains of incomplete copies. */
-  list(): AsyncIterable<StoredCopy>
+  list(): AsyncIterable<StoredGitRepository>
 
   /** Marks a copy as used now, and measures its size. Undefined if there is no copy. */
-  touch(address: RepositoryAddress): Promise<StoredCopy | undefined>
+  touch(address: RepositoryAddress): Promise<StoredGitRepository | undefined>
 
   /** Deletes a copy. Responses that are being sent from it may fail. */
   delete(address: RepositoryAddress): Promise<void>
@@ -148,7 +148,7 @@ export interface RepositoryCopies {
    * copy may run at a time.
    * @throws MirrorError `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`, errors of `freeze`, or the reason of the signal
    */
-  update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy>
+  update(address: RepositoryAddress, options: RepositoryUpdateOptions): Promise<RepositoryUpdateResult>
 
   /**
    * Like `update`, but from a bundle. The bundle may be older than the copy, so refs are not deleted, and move only if
@@ -156,14 +156,22 @@ export interface RepositoryCopies {
    * @throws MirrorError `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `UPSTREAM_TOO_LARGE`, `STORAGE_*`, or the reason of the
    *   signal
    */
-  import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy>
+  import(
+    address: RepositoryAddress,
+    bundle: IncomingGitBundle,
+    options: RepositoryUpdateOptions,
+  ): Promise<RepositoryUpdateResult>
 
   /**
    * Bundles a copy, with branches and moving tags at their `pinned` commits. Undefined if it has no commits. The caller
    * disposes of the bundle.
    * @throws MirrorError `STORAGE_*`
    */
-  export(address: RepositoryAddress, signal: AbortSignal, pinned?: ExportedRefs): Promise<CreatedBundle | undefined>
+  export(
+    address: RepositoryAddress,
+    signal: AbortSignal,
+    pinned?: PinnedRefsForExport,
+  ): Promise<TemporaryGitBundle | undefined>
   /** The subset of `commits` that the copy has, even if no ref leads to them. */
   findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>>
   /** The paths of the files and submodules that differ between two commits. */
@@ -174,13 +182,17 @@ export interface RepositoryCopies {
   head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined>
 
   /** The commit of a tag, a branch or a short id; without `ref`, of the default branch. Undefined if there is none. */
-  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<FoundRef | undefined>
+  resolve(
+    address: RepositoryAddress,
+    ref: string | undefined,
+    signal: AbortSignal,
+  ): Promise<GitRefLookupResult | undefined>
 
   /** Opens the files of a commit. @throws MirrorError `MODULE_INVALID` */
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree>
 
   /** True if all packs match their checksums, and no object of a branch or tag is missing. */
-  isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean>
+  isIntact(address: RepositoryAddress, options: RepositoryIntegrityCheckOptions): Promise<boolean>
 
   /**
    * Repacks a copy with many packs, because each fetch adds one and many are slow. Drops a copy with a damaged pack, so

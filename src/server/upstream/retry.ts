@@ -1,9 +1,9 @@
 import type { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import { backoffMs, wait } from './backoff.ts'
-import { AttemptFailed, abortOf } from './failure.ts'
-import type { UpstreamObserver } from './observer.ts'
+import { abortableSleep, backoffMs } from './backoff.ts'
+import { AttemptFailed, abortedRequestError } from './failure.ts'
+import type { UpstreamMetricsObserver } from './observer.ts'
 
 export interface RetryOptions {
   /** The requested URL, with which every attempt starts. */
@@ -15,7 +15,7 @@ export interface RetryOptions {
   readonly persistMs?: number
   /** The maximum total of the pauses that the upstream requests, without progress. */
   readonly maxWaitMs: number
-  readonly observer: UpstreamObserver
+  readonly observer: UpstreamMetricsObserver
   readonly log: Log
   readonly random: () => number
 }
@@ -23,7 +23,7 @@ export interface RetryOptions {
 const maxAttempts = 50
 
 /** Counts the attempts of one request and waits between them. */
-export class Retries {
+export class RequestRetrier {
   readonly #options: RetryOptions
   #failures = 0
   #pausedMs = 0
@@ -62,9 +62,9 @@ export class Retries {
     observer.retried(host, reason)
     log.debug({ host, url: redactUrl(url), code: failure.code, waitMs }, `retrying: ${failure.message}`)
     try {
-      await wait(waitMs, signal)
+      await abortableSleep(waitMs, signal)
     } catch {
-      throw abortOf({ url, signal }, failed)
+      throw abortedRequestError({ url, signal }, failed)
     }
   }
 

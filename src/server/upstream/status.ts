@@ -1,15 +1,15 @@
 import { MirrorError } from '../../base/errors.ts'
 import { parseRetryAfter } from './backoff.ts'
-import { type BodyOptions, readBody } from './body.ts'
-import type { Credentials } from './credentials.ts'
-import { AttemptFailed, placeOf } from './failure.ts'
-import { findOriginText } from './origin-text.ts'
-import type { RateLimits } from './rate-limits.ts'
-import { discard, findHeader, mediaTypeOf, type OriginResponse } from './response.ts'
+import { type BodyReadOptions, readDecodedBody } from './body.ts'
+import type { UpstreamAuthSelector } from './credentials.ts'
+import { AttemptFailed, toUpstreamErrorFields } from './failure.ts'
+import { extractOriginErrorMessage } from './origin-text.ts'
+import type { HostRateLimitTracker } from './rate-limits.ts'
+import { discardResponseBody, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
 
-export interface StatusOptions extends BodyOptions {
-  readonly rateLimits: RateLimits
-  readonly credentials: Credentials
+export interface ResponseStatusCheckOptions extends BodyReadOptions {
+  readonly rateLimits: HostRateLimitTracker
+  readonly credentials: UpstreamAuthSelector
   readonly now: () => number
 }
 
@@ -17,27 +17,34 @@ export interface StatusOptions extends BodyOptions {
  * Throws if the status means an outage or a rate limit: 408, 429, 5xx, and a 403 that states a rate limit.
  * @throws AttemptFailed where another attempt makes sense, else MirrorError
  */
-export async function assertNoOutage(response: OriginResponse, options: StatusOptions): Promise<void> {
+export async function assertNoOutageOrRateLimit(
+  response: OriginResponse,
+  options: ResponseStatusCheckOptions,
+): Promise<void> {
   try {
     options.rateLimits.assertNotLimited(response)
   } catch (error) {
-    discard(response)
+    discardResponseBody(response)
     throw error
   }
   const { status } = response
   if (status !== 408 && status < 500) return
-  const failure = await statusFailure(response, options)
+  const failure = await readUpstreamStatusError(response, options)
   if (status === 501) throw failure
-  throw new AttemptFailed(failure, 'status', parseRetryAfter(findHeader(response, 'retry-after'), options.now()))
+  throw new AttemptFailed(
+    failure,
+    'status',
+    parseRetryAfter(findResponseHeader(response, 'retry-after'), options.now()),
+  )
 }
 
 /** The error for an unexpected status, with the upstream's explanation. Reads or discards the body. */
-export async function statusFailure(
+export async function readUpstreamStatusError(
   response: OriginResponse,
-  options: StatusOptions,
+  options: ResponseStatusCheckOptions,
 ): Promise<MirrorError<'UPSTREAM_STATUS'>> {
   const detail = await readDetail(response, options)
-  const upstreamFields = placeOf(response.url)
+  const upstreamFields = toUpstreamErrorFields(response.url)
   const message = `${upstreamFields.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
   const fields = { ...upstreamFields, upstreamStatus: response.status, ...(detail !== undefined && { detail }) }
   return new MirrorError('UPSTREAM_STATUS', message, fields)
@@ -46,22 +53,25 @@ export async function statusFailure(
 const maxDetailBytes = 4_096
 const detailTimeoutMs = 1_000
 
-async function readDetail(response: OriginResponse, options: StatusOptions): Promise<string | undefined> {
-  const mediaType = mediaTypeOf(response)
+async function readDetail(response: OriginResponse, options: ResponseStatusCheckOptions): Promise<string | undefined> {
+  const mediaType = getResponseMediaType(response)
   const isJson = mediaType === 'application/json' || mediaType.endsWith('+json')
   if (isJson || mediaType === 'text/plain') {
-    return findOriginText(options.credentials.redact(await readStart(response, options)), isJson ? 'json' : 'text')
+    return extractOriginErrorMessage(
+      options.credentials.redact(await readStart(response, options)),
+      isJson ? 'json' : 'text',
+    )
   }
-  discard(response)
+  discardResponseBody(response)
   return undefined
 }
 
-async function readStart(response: OriginResponse, options: BodyOptions): Promise<Buffer> {
+async function readStart(response: OriginResponse, options: BodyReadOptions): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0
   const timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)
   try {
-    for await (const chunk of readBody(response, options)) {
+    for await (const chunk of readDecodedBody(response, options)) {
       chunks.push(chunk)
       length += chunk.length
       if (length >= maxDetailBytes) break

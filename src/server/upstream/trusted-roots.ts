@@ -1,11 +1,11 @@
 import { constants } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
-import { type Authority, parseAuthority } from '../../base/net/authority.ts'
-import { listPublicRoots } from '../../base/net/ca-certificates.ts'
+import { type HostPort, parseHostPort } from '../../base/net/authority.ts'
+import { listDefaultRootCas } from '../../base/net/ca-certificates.ts'
 
 /** Which certificates are trusted for which host. */
-export interface TrustedRoots {
-  find(authority: Authority): SecureContext
+export interface TlsTrustStore {
+  find(authority: HostPort): SecureContext
 }
 
 /**
@@ -13,14 +13,14 @@ export interface TrustedRoots {
  * every certificate is a trust anchor, even an intermediate or a server's own. `allowLegacyTls` accepts servers without
  * RFC 5746.
  */
-export function createTrustedRoots(
+export function createTlsTrustStore(
   ca: readonly string[],
   hosts: ReadonlyMap<string, { readonly ca?: string }>,
   allowLegacyTls = false,
-): TrustedRoots {
-  const own = new Map<Authority, readonly string[]>()
+): TlsTrustStore {
+  const own = new Map<HostPort, readonly string[]>()
   for (const [host, options] of hosts) {
-    if (options.ca !== undefined) own.set(parseAuthority(host), [...ca, options.ca])
+    if (options.ca !== undefined) own.set(parseHostPort(host), [...ca, options.ca])
   }
   return { find: (authority) => findRoots(own.get(authority) ?? ca, allowLegacyTls) }
 }
@@ -37,7 +37,7 @@ function findRoots(ca: readonly string[], allowLegacyTls: boolean): SecureContex
   // `ca` replaces the public roots unless it includes them.
   const roots =
     contexts.get(key) ??
-    createSecureContext({ ca: [...listPublicRoots(), ...ca], allowPartialTrustChain: true, secureOptions })
+    createSecureContext({ ca: [...listDefaultRootCas(), ...ca], allowPartialTrustChain: true, secureOptions })
   contexts.set(key, roots)
   return roots
 }

@@ -1,10 +1,10 @@
 import { isIP } from 'node:net'
 import { MirrorError } from '../../base/errors.ts'
-import { authorityOf, bareHostname, parseAuthority } from '../../base/net/authority.ts'
+import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/net/authority.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import { findRefusal } from './address-guard.ts'
+import { findBlockedAddressError } from './address-guard.ts'
 
-export interface UrlRuleOptions {
+export interface OutboundUrlGuardOptions {
   /** The origin's `host[:port]`. */
   readonly hostname: string
   /** The origin's own host has a configured address, so its name is not checked. */
@@ -16,30 +16,31 @@ export interface UrlRuleOptions {
 }
 
 /** Checks a URL before a request is sent: the first one, and the target of every redirect. */
-export type UrlRules = (url: URL) => void
+export type OutboundUrlGuard = (url: URL) => void
 
 /** Creates the guard for one origin. The guard throws MirrorError `UPSTREAM_REFUSED`. */
-export function createUrlRules(options: UrlRuleOptions): UrlRules {
-  const own = parseAuthority(options.hostname)
+export function createOutboundUrlGuard(options: OutboundUrlGuardOptions): OutboundUrlGuard {
+  const own = parseHostPort(options.hostname)
   const patterns = options.allowedHosts?.map(parseHostPattern)
   return (url) => {
-    const isOwn = authorityOf(url) === own
+    const isOwn = getHostPort(url) === own
     if (url.protocol !== 'https:' && !(url.protocol === 'http:' && options.allowHttp)) {
-      throw refused(url, `${url.protocol} is not an allowed scheme for this origin`)
+      throw blockedUrlError(url, `${url.protocol} is not an allowed scheme for this origin`)
     }
-    if (url.username !== '' || url.password !== '') throw refused(url, 'the URL contains a user name or password')
+    if (url.username !== '' || url.password !== '')
+      throw blockedUrlError(url, 'the URL contains a user name or password')
     if (patterns !== undefined && !isOwn && !patterns.some((matches) => matches(url))) {
-      throw refused(url, `${url.host} is not among the allowedHosts of ${options.hostname}`)
+      throw blockedUrlError(url, `${url.host} is not among the allowedHosts of ${options.hostname}`)
     }
-    const host = bareHostname(url)
+    const host = getUnbracketedHostname(url)
     if (isIP(host) === 0 || (isOwn && options.hasAddress)) return
-    const blocked = findRefusal(host, host, options.allowPrivateAddresses)
-    if (blocked !== undefined) throw refused(url, blocked.reason)
+    const blocked = findBlockedAddressError(host, host, options.allowPrivateAddresses)
+    if (blocked !== undefined) throw blockedUrlError(url, blocked.reason)
   }
 }
 
 /** The error for a request that the connection guard rejected. */
-export function refused(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_REFUSED'> {
+export function blockedUrlError(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_REFUSED'> {
   const upstreamUrl = redactUrl(url)
   const message = `Refused to connect to ${upstreamUrl}: ${reason}`
   return new MirrorError('UPSTREAM_REFUSED', message, { host: url.host, upstreamUrl, reason }, cause)
@@ -49,7 +50,7 @@ function parseHostPattern(pattern: string): (url: URL) => boolean {
   const [, wildcard, host = '', port] = /^(\*\.)?(.*?)(:\d+)?$/.exec(pattern.toLowerCase()) ?? []
   const name = URL.parse(`https://${host}/`)?.hostname ?? host
   return (url) => {
-    if (port !== undefined && !authorityOf(url).endsWith(port)) return false
+    if (port !== undefined && !getHostPort(url).endsWith(port)) return false
     return wildcard === undefined ? url.hostname === name : url.hostname.endsWith(`.${name}`)
   }
 }

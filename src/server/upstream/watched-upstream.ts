@@ -1,10 +1,13 @@
-import type { ReleaseClaim } from '../../terraform/protocol/release-claim.ts'
+import type { UnverifiedRelease } from '../../terraform/protocol/release-claim.ts'
 import type { ModuleUpstream } from './module-upstream.ts'
-import type { OriginWatch } from './origin-states.ts'
-import type { ArchivePiece, ArchiveStream, ProviderUpstream } from './provider-upstream.ts'
+import type { OriginHealthRecorder } from './origin-states.ts'
+import type { ArchiveChunk, ArchiveStream, ProviderUpstream } from './provider-upstream.ts'
 
 /** Wraps an upstream, so that it reports the result of each request to `health`. */
-export function watchProviders(upstream: ProviderUpstream, health: OriginWatch): ProviderUpstream {
+export function trackProviderUpstreamHealth(
+  upstream: ProviderUpstream,
+  health: OriginHealthRecorder,
+): ProviderUpstream {
   return {
     versions: (address, request) => recordOutcome(health, upstream.versions(address, request)),
     details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
@@ -25,7 +28,7 @@ export function watchProviders(upstream: ProviderUpstream, health: OriginWatch):
 }
 
 /** Like `trackProviderUpstreamHealth`, for modules. */
-export function watchModules(upstream: ModuleUpstream, health: OriginWatch): ModuleUpstream {
+export function trackModuleUpstreamHealth(upstream: ModuleUpstream, health: OriginHealthRecorder): ModuleUpstream {
   return {
     versions: (address, request) => recordOutcome(health, upstream.versions(address, request)),
     details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
@@ -35,7 +38,7 @@ export function watchModules(upstream: ModuleUpstream, health: OriginWatch): Mod
   }
 }
 
-async function recordOutcome<T>(health: OriginWatch, work: Promise<T>): Promise<T> {
+async function recordOutcome<T>(health: OriginHealthRecorder, work: Promise<T>): Promise<T> {
   try {
     const result = await work
     health.responded()
@@ -47,7 +50,7 @@ async function recordOutcome<T>(health: OriginWatch, work: Promise<T>): Promise<
 }
 
 /** Release metadata includes the failures of single platforms. */
-function reportRelease(health: OriginWatch, { platforms }: ReleaseClaim): void {
+function reportRelease(health: OriginHealthRecorder, { platforms }: UnverifiedRelease): void {
   const failure = platforms.find((platform) => platform.kind === 'failed')
   if (failure === undefined || platforms.some(({ kind }) => kind === 'published')) health.responded()
   else health.failed(failure.error)
@@ -55,9 +58,9 @@ function reportRelease(health: OriginWatch, { platforms }: ReleaseClaim): void {
 
 class HealthTrackedArchive implements ArchiveStream {
   readonly #stream: ArchiveStream
-  readonly #health: OriginWatch
+  readonly #health: OriginHealthRecorder
 
-  constructor(stream: ArchiveStream, health: OriginWatch) {
+  constructor(stream: ArchiveStream, health: OriginHealthRecorder) {
     this.#stream = stream
     this.#health = health
   }
@@ -66,7 +69,7 @@ class HealthTrackedArchive implements ArchiveStream {
     return this.#stream.size
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<ArchivePiece, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
     try {
       for await (const chunk of this.#stream) yield chunk
     } catch (error) {

@@ -1,37 +1,37 @@
 import { isMirrorError } from '../../base/errors.ts'
-import type { Client } from '../protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 import { FileFault } from './file-fault.ts'
 import { type Hcl1File, parseHcl1 } from './hcl1-syntax.ts'
 import type { Hcl1Item, Hcl1Object } from './hcl1-tree.ts'
 import {
-  checkFlag,
-  type MapEntry,
-  type PlacedText,
-  readMap,
-  readText,
-  readTexts,
-  toObject,
-  toText,
+  checkHcl1Boolean,
+  type Hcl1MapEntry,
+  readHcl1Map,
+  readHcl1String,
+  readHcl1StringList,
+  type StringWithLine,
+  toHcl1Object,
+  toHcl1String,
 } from './hcl1-values.ts'
 import { parseProviderSource } from './provider-source.ts'
 
 /** The CLI configuration (`.terraformrc`, `.tofurc`), as Terraform and OpenTofu understand it. */
-export interface ClientSettings {
-  readonly pluginCache: PlacedText | undefined
+export interface ParsedCliConfig {
+  readonly pluginCache: StringWithLine | undefined
   /** Clients use the first block, and report any others as errors. */
-  readonly installations: readonly Installation[]
+  readonly installations: readonly ProviderInstallationBlock[]
   readonly hosts: readonly HostBlock[]
-  readonly credentials: readonly Credentials[]
+  readonly credentials: readonly CredentialsBlock[]
   readonly hasCredentialsHelper: boolean
   /** Errors that clients report and skip. They still use the rest of the file. */
   readonly faults: readonly FileFault[]
 }
 
-export interface Installation {
+export interface ProviderInstallationBlock {
   readonly line: number
   readonly methods: readonly InstallationMethod[]
   /** The `dev_overrides`: a directory for each provider. */
-  readonly overrides: ReadonlyMap<string, PlacedText>
+  readonly overrides: ReadonlyMap<string, StringWithLine>
 }
 
 /** A source of providers in a `provider_installation` block. */
@@ -39,9 +39,9 @@ export interface InstallationMethod {
   readonly kind: 'direct' | 'filesystem_mirror' | 'network_mirror' | 'oci_mirror'
   readonly line: number
   /** The `url` of a network mirror, the `path` of a filesystem mirror; empty for `direct`. */
-  readonly place: PlacedText
-  readonly include: readonly PlacedText[]
-  readonly exclude: readonly PlacedText[]
+  readonly place: StringWithLine
+  readonly include: readonly StringWithLine[]
+  readonly exclude: readonly StringWithLine[]
 }
 
 /** `host "HOST"`. */
@@ -49,11 +49,11 @@ export interface HostBlock {
   readonly label: string
   readonly line: number
   /** URLs, by the name of the service. */
-  readonly services: ReadonlyMap<string, PlacedText>
+  readonly services: ReadonlyMap<string, StringWithLine>
 }
 
 /** `credentials "HOST"`. */
-export interface Credentials {
+export interface CredentialsBlock {
   readonly label: string
   readonly line: number
   readonly token: string | undefined
@@ -73,19 +73,19 @@ const LOCATION_ARGUMENTS = {
  * Parses a CLI configuration by the rules of `client`, because some settings exist in only one client.
  * @throws FileFault if clients would ignore the whole file, with the line at which they stop
  */
-export function readClientSettings(text: string, client: Client): ClientSettings {
+export function parseCliConfig(text: string, client: TerraformOrTofu): ParsedCliConfig {
   const file = parseHcl1(text)
   const { root } = file
-  checkFlag(root, 'plugin_cache_may_break_dependency_lock_file')
+  checkHcl1Boolean(root, 'plugin_cache_may_break_dependency_lock_file')
   if (client === 'terraform') {
-    for (const name of TERRAFORM_FLAGS) checkFlag(root, name)
-    for (const name of TERRAFORM_MAPS) readMap(root, name)
+    for (const name of TERRAFORM_FLAGS) checkHcl1Boolean(root, name)
+    for (const name of TERRAFORM_MAPS) readHcl1Map(root, name)
   }
-  const [helper, secondHelper] = readMap(root, 'credentials_helper').map(readHelper)
+  const [helper, secondHelper] = readHcl1Map(root, 'credentials_helper').map(readHelper)
   const settings = {
-    pluginCache: readText(root, 'plugin_cache_dir'),
-    hosts: readMap(root, 'host').map(readHost),
-    credentials: readMap(root, 'credentials').map(readCredentials),
+    pluginCache: readHcl1String(root, 'plugin_cache_dir'),
+    hosts: readHcl1Map(root, 'host').map(readHost),
+    credentials: readHcl1Map(root, 'credentials').map(readCredentials),
     hasCredentialsHelper: helper !== undefined,
   }
   const faults: FileFault[] = file.end === undefined ? [] : [file.end]
@@ -94,15 +94,15 @@ export function readClientSettings(text: string, client: Client): ClientSettings
   return { ...settings, installations: new InstallationReader(file, client, faults).read(), faults }
 }
 
-function readHost(entry: MapEntry): HostBlock {
-  const services = readMap(toObject(entry), 'services').flatMap(({ text: name, value, line }) =>
+function readHost(entry: Hcl1MapEntry): HostBlock {
+  const services = readHcl1Map(toHcl1Object(entry), 'services').flatMap(({ text: name, value, line }) =>
     value.kind === 'text' ? [[name, { text: value.text, line }] as const] : [],
   )
   return { label: entry.text, line: entry.line, services: new Map(services) }
 }
 
-function readCredentials(entry: MapEntry): Credentials {
-  const { items } = toObject(entry)
+function readCredentials(entry: Hcl1MapEntry): CredentialsBlock {
+  const { items } = toHcl1Object(entry)
   const block = items.find(({ value }) => value.kind === 'object')
   if (block !== undefined) {
     throw new FileFault(
@@ -114,25 +114,25 @@ function readCredentials(entry: MapEntry): Credentials {
   return { label: entry.text, line: entry.line, token: token?.kind === 'text' ? token.text : undefined }
 }
 
-function readHelper(entry: MapEntry): MapEntry {
-  readTexts(toObject(entry), 'args')
+function readHelper(entry: Hcl1MapEntry): Hcl1MapEntry {
+  readHcl1StringList(toHcl1Object(entry), 'args')
   return entry
 }
 
 /** Clients read `provider_installation` by stricter rules, but skip only its invalid parts. */
 class InstallationReader {
   readonly #file: Hcl1File
-  readonly #client: Client
+  readonly #client: TerraformOrTofu
   readonly #faults: FileFault[]
 
-  constructor(file: Hcl1File, client: Client, faults: FileFault[]) {
+  constructor(file: Hcl1File, client: TerraformOrTofu, faults: FileFault[]) {
     this.#file = file
     this.#client = client
     this.#faults = faults
   }
 
-  read(): Installation[] {
-    const installations: Installation[] = []
+  read(): ProviderInstallationBlock[] {
+    const installations: ProviderInstallationBlock[] = []
     for (const item of this.#file.root.items) {
       if (item.keys[0] !== 'provider_installation') continue
       this.#collectFaults(() => installations.push(this.#readInstallation(item, this.#readBlock(item))))
@@ -149,13 +149,13 @@ class InstallationReader {
     }
   }
 
-  #readInstallation({ line, keys }: Hcl1Item, body: Hcl1Object): Installation {
+  #readInstallation({ line, keys }: Hcl1Item, body: Hcl1Object): ProviderInstallationBlock {
     const [, label] = keys
     if (label !== undefined && this.#file.isJson && body.items.length > 0) {
       throw new FileFault(`${label} must be a list: "${label}": [{ … }]`, line)
     }
     const methods: InstallationMethod[] = []
-    const overrides = new Map<string, PlacedText>()
+    const overrides = new Map<string, StringWithLine>()
     for (const item of body.items) {
       this.#collectFaults(() => {
         const inner = this.#readBlock(item)
@@ -173,13 +173,19 @@ class InstallationReader {
       const known = 'direct, filesystem_mirror, network_mirror and dev_overrides'
       throw new FileFault(`unknown installation method ${kind}: ${this.#client} knows ${known}`, line)
     }
-    const place = readText(body, LOCATION_ARGUMENTS[kind]) ?? { text: '', line }
+    const place = readHcl1String(body, LOCATION_ARGUMENTS[kind]) ?? { text: '', line }
     if (kind !== 'direct' && place.text === '') throw new FileFault(`${kind} has no ${LOCATION_ARGUMENTS[kind]}`, line)
-    return { kind, line, place, include: readTexts(body, 'include'), exclude: readTexts(body, 'exclude') }
+    return {
+      kind,
+      line,
+      place,
+      include: readHcl1StringList(body, 'include'),
+      exclude: readHcl1StringList(body, 'exclude'),
+    }
   }
 
-  #readOverrides({ items }: Hcl1Object, overrides: Map<string, PlacedText>): void {
-    const entries = items.map((item) => [item.keys[0] ?? '', toText(item, item.keys[0] ?? '')] as const)
+  #readOverrides({ items }: Hcl1Object, overrides: Map<string, StringWithLine>): void {
+    const entries = items.map((item) => [item.keys[0] ?? '', toHcl1String(item, item.keys[0] ?? '')] as const)
     for (const [name, directory] of entries) {
       this.#collectFaults(() => {
         checkProvider(name, directory.line)

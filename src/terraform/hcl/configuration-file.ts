@@ -1,24 +1,31 @@
-import { EMPTY_SCOPE } from './evaluation.ts'
+import { EMPTY_EVALUATION_SCOPE } from './evaluation.ts'
 import { FileFault } from './file-fault.ts'
-import { blocksOf, type Expression, type HclBlock, type HclBody, type HclItem, isKind } from './hcl-body.ts'
-import type { JsonSchema } from './json-syntax.ts'
-import { evaluateString } from './needs.ts'
+import {
+  type ExpressionWithLine,
+  getBlocksOfType,
+  type HclBlock,
+  type HclBody,
+  type HclExpression,
+  isExpressionKind,
+} from './hcl-body.ts'
+import type { HclJsonBlockSchema } from './json-syntax.ts'
+import { evaluateStringArgument } from './needs.ts'
 import { NotConstant } from './value.ts'
 
-export interface StaticText {
+export interface ConstantString {
   readonly text: string
   readonly line: number
 }
 
 /** The providers and modules that one configuration file declares, before validation. Lines count from 1. */
-export interface Declarations {
-  readonly requirements: RequirementDeclaration[]
-  readonly providerBlocks: ProviderDeclaration[]
+export interface FileDeclarations {
+  readonly requirements: RequiredProviderEntry[]
+  readonly providerBlocks: ProviderBlock[]
   /** Resources, data sources and imports, which require a provider implicitly. */
   readonly uses: ProviderUse[]
-  readonly calls: CallDeclaration[]
+  readonly calls: ModuleCallBlock[]
   /** By name. */
-  readonly locals: Map<string, HclItem>
+  readonly locals: Map<string, ExpressionWithLine>
   readonly variables: Map<string, VariableDeclaration>
   /** The file configures state storage, which only root modules do. */
   readonly hasBackend: boolean
@@ -27,24 +34,24 @@ export interface Declarations {
 }
 
 /** The arguments of a `variable` block that decide its value. */
-export type VariableDeclaration = { readonly [Name in (typeof VARIABLE_ARGUMENTS)[number]]?: Expression }
+export type VariableDeclaration = { readonly [Name in (typeof VARIABLE_ARGUMENTS)[number]]?: HclExpression }
 
 /** An entry of `required_providers`. */
-export interface RequirementDeclaration {
+export interface RequiredProviderEntry {
   /** The local name of the provider in this module. */
   readonly name: string
-  readonly source: StaticText | undefined
-  readonly version: StaticText | undefined
+  readonly source: ConstantString | undefined
+  readonly version: ConstantString | undefined
   readonly line: number
   /** The entry is unusable, because part of it is invalid or not a constant. */
   readonly faulty: boolean
 }
 
 /** A `provider` block. */
-export interface ProviderDeclaration {
+export interface ProviderBlock {
   readonly name: string
   readonly alias: string
-  readonly version: StaticText | undefined
+  readonly version: ConstantString | undefined
   readonly line: number
 }
 
@@ -64,20 +71,20 @@ export interface ProviderUse {
 }
 
 /** A `module` block. Its arguments are evaluated later, because they may depend on those of its caller. */
-export interface CallDeclaration {
+export interface ModuleCallBlock {
   readonly name: string
-  readonly attributes: ReadonlyMap<string, HclItem>
+  readonly attributes: ReadonlyMap<string, ExpressionWithLine>
   readonly line: number
 }
 
 /** The `ProviderUse.key` of an import into a child module. */
-export const IN_MODULE = 'module'
+export const CHILD_MODULE_IMPORT_KEY = 'module'
 
 const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const
 const TYPED = { labels: 2 }
 
 /** The blocks that `readFileDeclarations` reads. */
-export const MODULE_SCHEMA: JsonSchema = {
+export const MODULE_BLOCK_SCHEMA: HclJsonBlockSchema = {
   terraform: { labels: 0, blocks: { required_providers: { labels: 0 }, backend: { labels: 1 }, cloud: { labels: 0 } } },
   required_providers: { labels: 0 },
   provider: { labels: 1 },
@@ -97,18 +104,18 @@ const BACKEND_BLOCKS: ReadonlySet<string> = new Set(['backend', 'cloud', 'state_
 const TYPED_BLOCKS: ReadonlySet<string> = new Set(['resource', 'data', 'ephemeral', 'action'])
 
 /** Ignores blocks that concern neither providers nor modules. */
-export function readDeclarations(body: HclBody): Declarations {
+export function readFileDeclarations(body: HclBody): FileDeclarations {
   const file = new DeclarationReader()
   for (const block of body.blocks) file.read(block)
   return file
 }
 
-class DeclarationReader implements Declarations {
-  readonly requirements: RequirementDeclaration[] = []
-  readonly providerBlocks: ProviderDeclaration[] = []
+class DeclarationReader implements FileDeclarations {
+  readonly requirements: RequiredProviderEntry[] = []
+  readonly providerBlocks: ProviderBlock[] = []
   readonly uses: ProviderUse[] = []
-  readonly calls: CallDeclaration[] = []
-  readonly locals = new Map<string, HclItem>()
+  readonly calls: ModuleCallBlock[] = []
+  readonly locals = new Map<string, ExpressionWithLine>()
   readonly variables = new Map<string, VariableDeclaration>()
   readonly faults: FileFault[] = []
   hasBackend = false
@@ -123,12 +130,12 @@ class DeclarationReader implements Declarations {
     else if (type === 'module') this.#readCall(block)
     else if (type === 'locals') for (const [name, item] of body.attributes) this.locals.set(name, item)
     else if (type === 'variable') this.#readVariable(block)
-    else if (type === 'check') for (const each of blocksOf(body, 'data')) this.#readTyped(each)
+    else if (type === 'check') for (const each of getBlocksOfType(body, 'data')) this.#readTyped(each)
     else if (type === 'import') this.#readImport(block)
   }
 
   #readSettings(body: HclBody): void {
-    for (const each of blocksOf(body, 'required_providers')) this.#readRequirements(each)
+    for (const each of getBlocksOfType(body, 'required_providers')) this.#readRequirements(each)
     this.hasBackend ||= body.blocks.some(({ type }) => BACKEND_BLOCKS.has(type))
   }
 
@@ -142,13 +149,14 @@ class DeclarationReader implements Declarations {
     for (const [name, item] of block.body.attributes) this.#readRequirement(name, item)
   }
 
-  #readRequirement(name: string, { value, line }: HclItem): void {
+  #readRequirement(name: string, { value, line }: ExpressionWithLine): void {
     const faults = this.faults.length
-    const add = (source: StaticText | undefined, version: StaticText | undefined) =>
+    const add = (source: ConstantString | undefined, version: ConstantString | undefined) =>
       this.requirements.push({ name, source, version, line, faulty: this.faults.length > faults })
     const version = `the version of the provider ${name}`
     // The form of Terraform 0.12: the version alone.
-    if (!isKind(value, 'object')) return void add(undefined, this.#readConstantString({ value, line }, version))
+    if (!isExpressionKind(value, 'object'))
+      return void add(undefined, this.#readConstantString({ value, line }, version))
     const entries = new Map(value.entries.map((entry) => [String(entry.key), entry]))
     const source = this.#readConstantString(entries.get('source'), `the source of the provider ${name}`)
     add(source, this.#readConstantString(entries.get('version'), version))
@@ -181,7 +189,8 @@ class DeclarationReader implements Declarations {
     const to = block.body.attributes.get('to')
     const names = to === undefined ? [] : splitReference(to.value)
     const [type, name] = names.slice(-2)
-    if (type !== undefined) this.#addUse(names[0] === 'module' ? IN_MODULE : `resource ${type} ${name}`, type, block)
+    if (type !== undefined)
+      this.#addUse(names[0] === 'module' ? CHILD_MODULE_IMPORT_KEY : `resource ${type} ${name}`, type, block)
   }
 
   #addUse(key: string, type: string, { type: blockType, body, line }: HclBlock): void {
@@ -208,10 +217,10 @@ class DeclarationReader implements Declarations {
   }
 
   /** Treats `null` as unset. */
-  #readConstantString(item: HclItem | undefined, what: string): StaticText | undefined {
+  #readConstantString(item: ExpressionWithLine | undefined, what: string): ConstantString | undefined {
     if (item === undefined) return undefined
     try {
-      const text = evaluateString(item, EMPTY_SCOPE)
+      const text = evaluateStringArgument(item, EMPTY_EVALUATION_SCOPE)
       return text === undefined ? undefined : { text, line: item.line }
     } catch (error) {
       if (!(error instanceof NotConstant)) throw error
@@ -226,17 +235,17 @@ class DeclarationReader implements Declarations {
 }
 
 /** Returns `aws` and `west` for `aws.west[each.key]`, which JSON and old configurations write as a string. */
-function splitReference(reference: Expression): string[] {
+function splitReference(reference: HclExpression): string[] {
   if (typeof reference === 'string') {
     const names = reference.replace(/\[[^[\]]*\]/g, '')
     return /^[\p{ID_Start}_][\p{ID_Continue}.-]*/u.exec(names)?.[0].split('.') ?? []
   }
   const attributes: string[] = []
-  let first: Expression = reference
-  for (; isKind(first, 'index'); first = first.of) if (!first.hasBrackets) attributes.push(String(first.key))
+  let first: HclExpression = reference
+  for (; isExpressionKind(first, 'index'); first = first.of) if (!first.hasBrackets) attributes.push(String(first.key))
   // In a reference, `null`, `true` and `false` are names.
   if (first === null || typeof first === 'boolean') return [String(first), ...attributes.reverse()]
-  return isKind(first, 'name') ? [first.name, ...attributes.reverse()] : []
+  return isExpressionKind(first, 'name') ? [first.name, ...attributes.reverse()] : []
 }
 
 /** Returns `aws` for `aws_instance`. */

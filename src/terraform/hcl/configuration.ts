@@ -4,25 +4,25 @@ import type { Hostname } from '../protocol/hostname.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
 import { parseVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import type {
-  CallDeclaration,
-  Declarations,
-  ProviderDeclaration,
+  ConstantString,
+  FileDeclarations,
+  ModuleCallBlock,
+  ProviderBlock,
   ProviderUse,
-  RequirementDeclaration,
-  StaticText,
+  RequiredProviderEntry,
   VariableDeclaration,
 } from './configuration-file.ts'
-import { IN_MODULE } from './configuration-file.ts'
-import type { HclItem } from './hcl-body.ts'
-import { type Place, type Problem, problemOf } from './needs.ts'
-import { type ProviderRequirement, ProviderRequirements } from './provider-requirements.ts'
+import { CHILD_MODULE_IMPORT_KEY } from './configuration-file.ts'
+import type { ExpressionWithLine } from './hcl-body.ts'
+import { type FileAndLine, fileFaultToProblem, type ScanProblem } from './needs.ts'
+import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
 
 /** The merged declarations of all files of one module. Module calls are not followed. */
-export interface ModuleConfiguration extends Pick<Declarations, 'locals' | 'variables' | 'hasBackend'> {
+export interface ModuleConfiguration extends Pick<FileDeclarations, 'locals' | 'variables' | 'hasBackend'> {
   readonly providers: readonly ProviderRequirement[]
-  readonly calls: readonly WithFile<CallDeclaration>[]
-  readonly problems: readonly Problem[]
+  readonly calls: readonly WithFile<ModuleCallBlock>[]
+  readonly problems: readonly ScanProblem[]
 }
 
 /** More than any real module has. Further items are reported as one problem, so that results stay small. */
@@ -32,27 +32,27 @@ const MAX_PROBLEMS = 200
 type WithFile<T> = T & { readonly file: string }
 
 /** Merges the files of one module as clients do. An error in one file does not affect the others. */
-export class ModuleMerge {
+export class ModuleFileMerger {
   readonly #registry: Hostname
-  readonly #requirements = new Map<string, WithFile<RequirementDeclaration>[]>()
-  readonly #providerBlocks = new Map<string, WithFile<ProviderDeclaration>>()
+  readonly #requirements = new Map<string, WithFile<RequiredProviderEntry>[]>()
+  readonly #providerBlocks = new Map<string, WithFile<ProviderBlock>>()
   readonly #uses = new Map<string, WithFile<ProviderUse>>()
   /** Imports, and the providers of test files. */
   readonly #otherUses: WithFile<ProviderUse>[] = []
-  readonly #calls = new Map<string, WithFile<CallDeclaration>>()
+  readonly #calls = new Map<string, WithFile<ModuleCallBlock>>()
   readonly #values = {
-    locals: new Map<string, HclItem>(),
+    locals: new Map<string, ExpressionWithLine>(),
     variables: new Map<string, VariableDeclaration>(),
     hasBackend: false,
   }
-  readonly #problems: Problem[] = []
+  readonly #problems: ScanProblem[] = []
 
   /** `registry` is the default host of provider sources. */
   constructor(registry: Hostname) {
     this.#registry = registry
   }
 
-  add(file: string, parse: () => Declarations): void {
+  add(file: string, parse: () => FileDeclarations): void {
     const found = this.#read(file, parse)
     if (found === undefined) return
     for (const each of found.requirements) {
@@ -71,7 +71,7 @@ export class ModuleMerge {
   }
 
   /** Applies an override file, which replaces only the arguments that it sets. */
-  override(file: string, parse: () => Declarations): void {
+  override(file: string, parse: () => FileDeclarations): void {
     const found = this.#read(file, parse)
     if (found === undefined) return
     for (const each of found.requirements) this.#requirements.set(each.name, [{ ...each, file }])
@@ -98,7 +98,7 @@ export class ModuleMerge {
   }
 
   merged(): ModuleConfiguration {
-    const providers = new ProviderRequirements()
+    const providers = new ProviderRequirementSet()
     const sources = this.#addRequirements(providers)
     const sourceOf = (name: string) => (sources.has(name) ? sources.get(name) : this.#impliedSource(name))
     for (const block of this.#providerBlocks.values()) {
@@ -107,7 +107,9 @@ export class ModuleMerge {
       if (source !== undefined) providers.add(source, constraint, block)
     }
     const isTofu = this.#registry === DEFAULT_REGISTRIES.tofu
-    const others = this.#otherUses.filter(({ key }) => isTofu || (key !== IN_MODULE && !this.#uses.has(key)))
+    const others = this.#otherUses.filter(
+      ({ key }) => isTofu || (key !== CHILD_MODULE_IMPORT_KEY && !this.#uses.has(key)),
+    )
     for (const use of [...this.#uses.values(), ...others]) {
       const source = this.#orReport(use, () => sourceOf(use.provider))
       if (source !== undefined) providers.add(source, undefined, use)
@@ -121,7 +123,7 @@ export class ModuleMerge {
   }
 
   /** Returns the source for each local name, or undefined if the source is unknown. */
-  #addRequirements(providers: ProviderRequirements): ReadonlyMap<string, ProviderAddress | undefined> {
+  #addRequirements(providers: ProviderRequirementSet): ReadonlyMap<string, ProviderAddress | undefined> {
     const sources = new Map<string, ProviderAddress | undefined>()
     for (const [name, declarations] of this.#requirements) {
       const explicit = declarations.find(({ source }) => source !== undefined)
@@ -148,7 +150,7 @@ export class ModuleMerge {
     return sources
   }
 
-  #constraint(file: string, version: StaticText | undefined): string | undefined {
+  #constraint(file: string, version: ConstantString | undefined): string | undefined {
     if (version === undefined) return undefined
     const known = this.#orReport({ file, line: version.line }, () => parseVersionConstraint(version.text))
     return known && version.text.trim()
@@ -168,7 +170,7 @@ export class ModuleMerge {
     return parseProviderSource(name === 'terraform' ? 'terraform.io/builtin/terraform' : name, this.#registry)
   }
 
-  #read(file: string, parse: () => Declarations): Declarations | undefined {
+  #read(file: string, parse: () => FileDeclarations): FileDeclarations | undefined {
     try {
       const found = parse()
       for (const { line, message } of found.faults) this.#addProblem(file, line, message)
@@ -178,12 +180,12 @@ export class ModuleMerge {
       this.#values.hasBackend ||= found.hasBackend
       return found
     } catch (error) {
-      this.#problems.push(problemOf(error, file))
+      this.#problems.push(fileFaultToProblem(error, file))
       return undefined
     }
   }
 
-  #orReport<T>({ file, line }: Place, work: () => T): T | undefined {
+  #orReport<T>({ file, line }: FileAndLine, work: () => T): T | undefined {
     try {
       return work()
     } catch (error) {

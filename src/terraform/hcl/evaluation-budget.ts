@@ -8,14 +8,14 @@ const CHARACTERS_PER_STEP = 64
 let stepsLeft: number | undefined
 
 /** Counts `work` and its result as a step of the current evaluation, or begins one. @throws NotConstant */
-export function metered<T>(work: () => T): T {
+export function withEvaluationBudget<T>(work: () => T): T {
   const isOutermost = stepsLeft === undefined
   try {
-    spend(1)
+    spendEvaluationSteps(1)
     const value = work()
-    if (typeof value === 'string') spend(value.length / CHARACTERS_PER_STEP)
-    else if (value instanceof Map) spend(value.size / 8)
-    else if (Array.isArray(value)) spend(value.length / 8)
+    if (typeof value === 'string') spendEvaluationSteps(value.length / CHARACTERS_PER_STEP)
+    else if (value instanceof Map) spendEvaluationSteps(value.size / 8)
+    else if (Array.isArray(value)) spendEvaluationSteps(value.length / 8)
     return value
   } catch (error) {
     throw isOutermost && error instanceof RangeError ? new NotConstant('it is nested too deeply') : error
@@ -28,7 +28,7 @@ export function metered<T>(work: () => T): T {
  * Counts work before it is done. Call it only inside `withEvaluationBudget`.
  * @throws NotConstant
  */
-export function spend(steps: number): void {
+export function spendEvaluationSteps(steps: number): void {
   stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
   if (stepsLeft < 0) throw new NotConstant('it takes too long to evaluate')
 }

@@ -1,40 +1,46 @@
-import { metered } from './evaluation-budget.ts'
-import { type Functions, joinWithinLimit, PURE_FUNCTIONS, primitive, sortedMembers } from './functions.ts'
-import { type CompoundExpression, type Expression, type ForExpression, isKind } from './hcl-body.ts'
+import { withEvaluationBudget } from './evaluation-budget.ts'
 import {
-  asBoolean,
-  asList,
-  asNumber,
-  asObject,
-  asString,
-  attempt,
+  asPrimitiveValue,
+  type HclFunctionTable,
+  joinWithinLengthLimit,
+  PURE_HCL_FUNCTIONS,
+  sortedObjectMembers,
+} from './functions.ts'
+import { type CompoundExpression, type ForExpression, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import {
+  asHclBoolean,
+  asHclList,
+  asHclNumber,
+  asHclObject,
+  asHclString,
   EvaluationError,
-  isObject,
-  lazy,
+  HCL_SET_VALUES,
+  type HclObjectValue,
+  type HclValue,
+  isHclObject,
+  lazyValue,
   NotConstant,
-  type ObjectValue,
-  SETS,
-  type Value,
+  tryEvaluate,
 } from './value.ts'
 
 /** What an expression can refer to. */
-export interface Scope {
+export interface EvaluationScope {
   /** `local`, `var` and the like. */
-  readonly names: ObjectValue
+  readonly names: HclObjectValue
   /** Functions in addition to the built-in pure ones. */
-  readonly functions?: Functions
+  readonly functions?: HclFunctionTable
 }
 
 /** An expression, and the scope that it is written in. */
-export interface Definition {
-  readonly expression: Expression
-  readonly scope: Scope
+export interface ScopedExpression {
+  readonly expression: HclExpression
+  readonly scope: EvaluationScope
 }
 
 /** For expressions that must not refer to anything. */
-export const EMPTY_SCOPE: Scope = { names: new Map() }
+export const EMPTY_EVALUATION_SCOPE: EvaluationScope = { names: new Map() }
 
-const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => Value>> = {
+const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => HclValue>> = {
   '+': (a, b) => a + b,
   '-': (a, b) => a - b,
   '*': (a, b) => a * b,
@@ -47,58 +53,63 @@ const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => Value
 }
 
 /** The expression behind each lazy member of an object. */
-const definitions = new WeakMap<() => Value, () => Definition>()
+const definitions = new WeakMap<() => HclValue, () => ScopedExpression>()
 
 /**
  * Evaluates a constant expression lazily: unused parts are skipped.
  * @throws NotConstant
  */
-export function evaluate(expression: Expression, scope: Scope): Value {
+export function evaluateExpression(expression: HclExpression, scope: EvaluationScope): HclValue {
   if (typeof expression !== 'object' || expression === null) return expression
-  return metered(() => compute(expression, scope))
+  return withEvaluationBudget(() => compute(expression, scope))
 }
 
 /** An object whose members are these expressions. `scope` is called on first use, so it may contain the object. */
-export function lazyObject(
-  members: Iterable<readonly [string, { readonly value: Expression }]>,
-  scope: () => Scope,
-): ObjectValue {
+export function createLazyHclObject(
+  members: Iterable<readonly [string, { readonly value: HclExpression }]>,
+  scope: () => EvaluationScope,
+): HclObjectValue {
   return new Map(Array.from(members, ([name, { value }]) => [name, lazyMember(value, scope)]))
 }
 
 /** Follows references to the expression that defines their value, without evaluating that. @throws NotConstant */
-export function findDefinition({ expression, scope }: Definition): Definition {
-  const member = attempt(() => {
-    if (isKind(expression, 'name')) return scope.names.get(expression.name)
-    if (!isKind(expression, 'index')) return undefined
-    return asObject(evaluate(expression.of, scope)).get(asString(evaluate(expression.key, scope)))
+export function findDefiningExpression({ expression, scope }: ScopedExpression): ScopedExpression {
+  const member = tryEvaluate(() => {
+    if (isExpressionKind(expression, 'name')) return scope.names.get(expression.name)
+    if (!isExpressionKind(expression, 'index')) return undefined
+    return asHclObject(evaluateExpression(expression.of, scope)).get(
+      asHclString(evaluateExpression(expression.key, scope)),
+    )
   })
   const found = typeof member === 'function' ? definitions.get(member)?.() : undefined
-  return found === undefined ? { expression, scope } : metered(() => findDefinition(found))
+  return found === undefined ? { expression, scope } : withEvaluationBudget(() => findDefiningExpression(found))
 }
 
 /** The scope of each element that a `for` expression keeps. @throws NotConstant */
-export function loopScopes({ keyName, valueName, collection, filter = true }: ForExpression, scope: Scope): Scope[] {
-  const source = evaluate(collection, scope)
+export function createForLoopScopes(
+  { keyName, valueName, collection, filter = true }: ForExpression,
+  scope: EvaluationScope,
+): EvaluationScope[] {
+  const source = evaluateExpression(collection, scope)
   const elements = Array.isArray(source)
-    ? source.map((element, index) => [SETS.has(source) ? element : index, () => element] as const)
-    : sortedMembers(asObject(source))
+    ? source.map((element, index) => [HCL_SET_VALUES.has(source) ? element : index, () => element] as const)
+    : sortedObjectMembers(asHclObject(source))
   return elements
-    .map(([index, element]): Scope => {
-      const names = metered(() => new Map(scope.names).set(valueName, element))
+    .map(([index, element]): EvaluationScope => {
+      const names = withEvaluationBudget(() => new Map(scope.names).set(valueName, element))
       return { ...scope, names: keyName === undefined ? names : names.set(keyName, () => index) }
     })
-    .filter((inner) => asBoolean(evaluate(filter, inner)))
+    .filter((inner) => asHclBoolean(evaluateExpression(filter, inner)))
 }
 
-function lazyMember(expression: Expression, scope: () => Scope): () => Value {
-  const member = lazy(() => evaluate(expression, scope()))
+function lazyMember(expression: HclExpression, scope: () => EvaluationScope): () => HclValue {
+  const member = lazyValue(() => evaluateExpression(expression, scope()))
   definitions.set(member, () => ({ expression, scope: scope() }))
   return member
 }
 
-function compute(expression: CompoundExpression, scope: Scope): Value {
-  const of = (inner: Expression) => evaluate(inner, scope)
+function compute(expression: CompoundExpression, scope: EvaluationScope): HclValue {
+  const of = (inner: HclExpression) => evaluateExpression(inner, scope)
   switch (expression.kind) {
     case 'name': {
       const named = scope.names.get(expression.name)
@@ -112,11 +123,11 @@ function compute(expression: CompoundExpression, scope: Scope): Value {
     case 'list':
       return expression.items.map(({ value }) => of(value))
     case 'object':
-      return new Map(expression.entries.map(({ key, value }) => [asString(of(key)), lazyMember(value, () => scope)]))
+      return new Map(expression.entries.map(({ key, value }) => [asHclString(of(key)), lazyMember(value, () => scope)]))
     case 'template':
-      return joinWithinLimit(expression.parts.map((part) => asString(of(part))))
+      return joinWithinLengthLimit(expression.parts.map((part) => asHclString(of(part))))
     case 'condition':
-      return of(asBoolean(of(expression.test)) ? expression.yes : expression.no)
+      return of(asHclBoolean(of(expression.test)) ? expression.yes : expression.no)
     case 'operation':
       return applyOperator(expression.operator, of(expression.left), () => of(expression.right))
     case 'call':
@@ -128,27 +139,32 @@ function compute(expression: CompoundExpression, scope: Scope): Value {
   }
 }
 
-function getMember(collection: Value, key: Value, written: Expression): Value {
-  const member = isObject(collection) ? collection.get(asString(key))?.() : asList(collection)[asNumber(key)]
+function getMember(collection: HclValue, key: HclValue, written: HclExpression): HclValue {
+  const member = isHclObject(collection)
+    ? collection.get(asHclString(key))?.()
+    : asHclList(collection)[asHclNumber(key)]
   if (member !== undefined) return member
   throw new EvaluationError(`${typeof written === 'object' ? 'a computed key' : written} is not defined`)
 }
 
-function applyOperator(operator: string, left: Value, right: () => Value): Value {
-  if (operator === '&&') return asBoolean(left) && asBoolean(right())
-  if (operator === '||') return asBoolean(left) || asBoolean(right())
+function applyOperator(operator: string, left: HclValue, right: () => HclValue): HclValue {
+  if (operator === '&&') return asHclBoolean(left) && asHclBoolean(right())
+  if (operator === '||') return asHclBoolean(left) || asHclBoolean(right())
   const arithmetic = ARITHMETIC[operator]
-  if (arithmetic !== undefined) return arithmetic(asNumber(left), asNumber(right()))
+  if (arithmetic !== undefined) return arithmetic(asHclNumber(left), asHclNumber(right()))
   const other = right()
-  const isEqual = left === null || other === null ? left === other : primitive(left) === primitive(other)
+  const isEqual = left === null || other === null ? left === other : asPrimitiveValue(left) === asPrimitiveValue(other)
   return isEqual === (operator === '==')
 }
 
-function evaluateCall({ name, args, spreads }: Extract<CompoundExpression, { kind: 'call' }>, scope: Scope): Value {
+function evaluateCall(
+  { name, args, spreads }: Extract<CompoundExpression, { kind: 'call' }>,
+  scope: EvaluationScope,
+): HclValue {
   if (name === 'try' || name === 'can') {
     for (const argument of args) {
       try {
-        const value = evaluate(argument, scope)
+        const value = evaluateExpression(argument, scope)
         return name === 'can' || value
       } catch (error) {
         if (!(error instanceof EvaluationError)) throw error
@@ -157,20 +173,20 @@ function evaluateCall({ name, args, spreads }: Extract<CompoundExpression, { kin
     if (name === 'can') return false
     throw new EvaluationError('no argument of try() has a value')
   }
-  const apply = [scope.functions ?? {}, PURE_FUNCTIONS].find((functions) => Object.hasOwn(functions, name))?.[name]
+  const apply = [scope.functions ?? {}, PURE_HCL_FUNCTIONS].find((functions) => Object.hasOwn(functions, name))?.[name]
   if (apply === undefined) throw new NotConstant(`it calls ${name}(), which is not evaluated`)
-  const values = args.map((argument) => evaluate(argument, scope))
-  return apply(...(spreads ? [...values.slice(0, -1), ...asList(values.at(-1))] : values))
+  const values = args.map((argument) => evaluateExpression(argument, scope))
+  return apply(...(spreads ? [...values.slice(0, -1), ...asHclList(values.at(-1))] : values))
 }
 
-function evaluateFor(expression: ForExpression, scope: Scope): Value {
+function evaluateFor(expression: ForExpression, scope: EvaluationScope): HclValue {
   const { key, value, groups } = expression
-  const scopes = loopScopes(expression, scope)
-  if (key === undefined) return scopes.map((inner) => evaluate(value, inner))
-  const byKey = Map.groupBy(scopes, (inner) => asString(evaluate(key, inner)))
+  const scopes = createForLoopScopes(expression, scope)
+  if (key === undefined) return scopes.map((inner) => evaluateExpression(value, inner))
+  const byKey = Map.groupBy(scopes, (inner) => asHclString(evaluateExpression(key, inner)))
   return new Map(
     Array.from(byKey, ([name, group]) => {
-      const values = lazy(() => group.map((inner) => evaluate(value, inner)))
+      const values = lazyValue(() => group.map((inner) => evaluateExpression(value, inner)))
       return [name, () => (groups ? values() : (values()[0] ?? null))]
     }),
   )

@@ -1,7 +1,7 @@
-import { withinLimits } from './file-fault.ts'
-import type { Expression, ForExpression, HclItem } from './hcl-body.ts'
+import { parseWithinLimits } from './file-fault.ts'
+import type { ExpressionWithLine, ForExpression, HclExpression } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
-import { TemplateReader } from './template-syntax.ts'
+import { HclTemplateReader } from './template-syntax.ts'
 
 const NUMBER = /\d+(?:\.\d+|\.(?=[eE][+-]?\d))?(?:[eE][+-]?\d+)?/y
 const DIGITS = /\d+/y
@@ -10,37 +10,37 @@ const OPERATOR = /\|\||&&|[=!<>]=|[<>+*/%-]/y
 const PRECEDENCE: ReadonlyMap<string, number> = new Map(
   ['||', '&&', '== !=', '< <= > >=', '+ -', '* / %'].flatMap((level, n) => level.split(' ').map((each) => [each, n])),
 )
-const KEYWORDS: ReadonlyMap<string, Expression> = new Map(Object.entries({ true: true, false: false, null: null }))
-const GRAMMAR = { readExpression, readLoopHead }
+const KEYWORDS: ReadonlyMap<string, HclExpression> = new Map(Object.entries({ true: true, false: false, null: null }))
+const GRAMMAR = { readExpression: readHclExpression, readLoopHead }
 
 /** @throws FileFault */
-export function readExpression(cursor: HclCursor): Expression {
+export function readHclExpression(cursor: HclCursor): HclExpression {
   const test = readOperation(cursor, 0)
   if (!cursor.take('?')) return test
-  const yes = readExpression(cursor)
+  const yes = readHclExpression(cursor)
   cursor.expect(':', 'Missing false expression in conditional')
-  return { kind: 'condition', test, yes, no: readExpression(cursor) }
+  return { kind: 'condition', test, yes, no: readHclExpression(cursor) }
 }
 
 /** Reads a string whose opening quote was consumed. @throws FileFault */
-export function readQuoted(cursor: HclCursor): Expression {
-  return new TemplateReader(cursor, GRAMMAR, { end: 'quote' }).read()
+export function readQuotedString(cursor: HclCursor): HclExpression {
+  return new HclTemplateReader(cursor, GRAMMAR, { end: 'quote' }).read()
 }
 
 /** Parses a template without quotes, as in the strings of the JSON syntax. @throws FileFault */
-export function parseTemplate(text: string): Expression {
-  return new TemplateReader(new HclCursor(text), GRAMMAR, { end: 'text' }).read()
+export function parseHclTemplate(text: string): HclExpression {
+  return new HclTemplateReader(new HclCursor(text), GRAMMAR, { end: 'text' }).read()
 }
 
 /** Parses a text that is one expression. @throws FileFault */
-export function parseExpression(text: string): Expression {
+export function parseHclExpression(text: string): HclExpression {
   const cursor = new HclCursor(text)
-  const expression = withinLimits(text, () => cursor.nested(true, () => readExpression(cursor)))
+  const expression = parseWithinLimits(text, () => cursor.nested(true, () => readHclExpression(cursor)))
   if (cursor.peek(true)) throw cursor.fault('Extra characters after expression')
   return expression
 }
 
-function readOperation(cursor: HclCursor, lowest: number): Expression {
+function readOperation(cursor: HclCursor, lowest: number): HclExpression {
   let left = readOperand(cursor)
   for (;;) {
     cursor.peek()
@@ -56,12 +56,12 @@ function readOperation(cursor: HclCursor, lowest: number): Expression {
   }
 }
 
-function readOperand(cursor: HclCursor): Expression {
+function readOperand(cursor: HclCursor): HclExpression {
   if (cursor.take('-')) return { kind: 'operation', operator: '-', left: 0, right: readOperand(cursor) }
   if (cursor.take('!')) return { kind: 'condition', test: readOperand(cursor), yes: false, no: true }
   let of = readTerm(cursor)
   for (;;) {
-    let key: Expression | undefined
+    let key: HclExpression | undefined
     const hasBrackets = cursor.take('[')
     if (hasBrackets) key = cursor.nested(true, () => readIndex(cursor))
     else if (!cursor.text.startsWith('...', cursor.offset) && cursor.take('.')) key = readAttributeName(cursor)
@@ -71,8 +71,8 @@ function readOperand(cursor: HclCursor): Expression {
 }
 
 /** Undefined for a splat. */
-function readIndex(cursor: HclCursor): Expression | undefined {
-  const key = cursor.take('*') ? undefined : readExpression(cursor)
+function readIndex(cursor: HclCursor): HclExpression | undefined {
+  const key = cursor.take('*') ? undefined : readHclExpression(cursor)
   cursor.expect(']', 'Missing close bracket on index')
   return key
 }
@@ -85,8 +85,8 @@ function readAttributeName(cursor: HclCursor): string | undefined {
   return name
 }
 
-function readTerm(cursor: HclCursor): Expression {
-  if (cursor.take('"')) return readQuoted(cursor)
+function readTerm(cursor: HclCursor): HclExpression {
+  if (cursor.take('"')) return readQuotedString(cursor)
   if (cursor.take('[')) return cursor.nested(true, () => readList(cursor))
   if (cursor.take('{')) return cursor.nested(false, () => readObject(cursor))
   if (cursor.take('(')) return cursor.nested(true, () => readParenthesized(cursor))
@@ -95,17 +95,17 @@ function readTerm(cursor: HclCursor): Expression {
   const number = cursor.match(NUMBER)
   if (number !== undefined) return Number(number)
   const marker = cursor.match(HEREDOC)?.replace(/^<<-?|\s+$/g, '')
-  if (marker !== undefined) return new TemplateReader(cursor, GRAMMAR, { end: 'marker', marker }).read()
+  if (marker !== undefined) return new HclTemplateReader(cursor, GRAMMAR, { end: 'marker', marker }).read()
   throw cursor.fault('Invalid expression: expected a value')
 }
 
-function readParenthesized(cursor: HclCursor): Expression {
-  const inner = readExpression(cursor)
+function readParenthesized(cursor: HclCursor): HclExpression {
+  const inner = readHclExpression(cursor)
   cursor.expect(')', 'Unbalanced parentheses')
   return inner
 }
 
-function readNamed(cursor: HclCursor, first: string): Expression {
+function readNamed(cursor: HclCursor, first: string): HclExpression {
   let name = first
   while (cursor.take('::')) name += `::${cursor.name() ?? ''}`
   if (cursor.take('(')) return cursor.nested(true, () => readCall(cursor, name))
@@ -114,11 +114,11 @@ function readNamed(cursor: HclCursor, first: string): Expression {
   return keyword === undefined ? { kind: 'name', name } : keyword
 }
 
-function readCall(cursor: HclCursor, name: string): Expression {
-  const args: Expression[] = []
+function readCall(cursor: HclCursor, name: string): HclExpression {
+  const args: HclExpression[] = []
   let spreads = false
   while (cursor.peek() !== ')') {
-    args.push(readExpression(cursor))
+    args.push(readHclExpression(cursor))
     spreads = cursor.take('...')
     if (spreads || !cursor.take(',')) break
   }
@@ -126,41 +126,41 @@ function readCall(cursor: HclCursor, name: string): Expression {
   return { kind: 'call', name, args, spreads }
 }
 
-function readList(cursor: HclCursor): Expression {
+function readList(cursor: HclCursor): HclExpression {
   if (cursor.keyword('for')) return readFor(cursor, ']')
-  const items: HclItem[] = []
+  const items: ExpressionWithLine[] = []
   while (cursor.peek() !== ']') {
-    items.push({ line: cursor.line, value: readExpression(cursor) })
+    items.push({ line: cursor.line, value: readHclExpression(cursor) })
     if (!cursor.take(',')) break
   }
   cursor.expect(']', 'Missing item separator')
   return { kind: 'list', items }
 }
 
-function readObject(cursor: HclCursor): Expression {
+function readObject(cursor: HclCursor): HclExpression {
   cursor.peek(true)
   if (cursor.keyword('for')) return cursor.nested(true, () => readFor(cursor, '}'))
-  const entries: (HclItem & { key: Expression })[] = []
+  const entries: (ExpressionWithLine & { key: HclExpression })[] = []
   for (let next = cursor.peek(true); next !== '}'; next = cursor.peek(true)) {
-    const written = readExpression(cursor)
+    const written = readHclExpression(cursor)
     // A bare name is the key itself; in parentheses it is a reference.
     const key = typeof written === 'object' && written?.kind === 'name' && next !== '(' ? written.name : written
     if (!cursor.take(':')) cursor.expect('=', 'Missing key/value separator')
-    entries.push({ key, line: cursor.line, value: readExpression(cursor) })
+    entries.push({ key, line: cursor.line, value: readHclExpression(cursor) })
     if (!cursor.take(',') && !cursor.take('\n')) break
   }
   cursor.expect('}', 'Missing attribute separator')
   return { kind: 'object', entries }
 }
 
-function readFor(cursor: HclCursor, end: ']' | '}'): Expression {
+function readFor(cursor: HclCursor, end: ']' | '}'): HclExpression {
   const head = readLoopHead(cursor)
   cursor.expect(':', "Invalid 'for' expression")
-  const key = end === '}' ? readExpression(cursor) : undefined
+  const key = end === '}' ? readHclExpression(cursor) : undefined
   if (end === '}') cursor.expect('=>', "Invalid 'for' expression")
-  const value = readExpression(cursor)
+  const value = readHclExpression(cursor)
   const groups = end === '}' && cursor.take('...')
-  const filter = cursor.keyword('if') ? readExpression(cursor) : undefined
+  const filter = cursor.keyword('if') ? readHclExpression(cursor) : undefined
   cursor.expect(end, "Invalid 'for' expression")
   return { ...head, key, value, groups, filter }
 }
@@ -173,5 +173,5 @@ function readLoopHead(cursor: HclCursor): Omit<ForExpression, 'value'> {
   if (first === undefined || valueName === undefined || !cursor.keyword('in')) {
     throw cursor.fault("Invalid 'for' expression: expected one or two names, and then in")
   }
-  return { kind: 'for', keyName: hasKey ? first : undefined, valueName, collection: readExpression(cursor) }
+  return { kind: 'for', keyName: hasKey ? first : undefined, valueName, collection: readHclExpression(cursor) }
 }

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 
 /** In characters. Handwritten files have a few hundred kilobytes at most. */
-export const MAX_FILE_LENGTH = 1_048_576
+export const MAX_HCL_FILE_LENGTH = 1_048_576
 
 /**
  * An error in a file, with its line (from 1) if that is known. `reason` begins with Terraform's summary of the same
@@ -17,8 +17,9 @@ export class FileFault extends Error {
 }
 
 /** Calls a recursive parser. @throws FileFault also if `text` is too large or nested too deeply */
-export function withinLimits<T>(text: string, parse: () => T): T {
-  if (text.length > MAX_FILE_LENGTH) throw new FileFault(`File too large: more than ${MAX_FILE_LENGTH} characters`)
+export function parseWithinLimits<T>(text: string, parse: () => T): T {
+  if (text.length > MAX_HCL_FILE_LENGTH)
+    throw new FileFault(`File too large: more than ${MAX_HCL_FILE_LENGTH} characters`)
   try {
     return parse()
   } catch (error) {
@@ -27,7 +28,7 @@ export function withinLimits<T>(text: string, parse: () => T): T {
 }
 
 /** Converts a fault to a `MirrorError` that names the file. */
-export function fileInvalid(file: string, fault: FileFault): MirrorError<'CONFIGURATION_FILE_INVALID'> {
+export function toInvalidFileError(file: string, fault: FileFault): MirrorError<'CONFIGURATION_FILE_INVALID'> {
   const { line, message: reason } = fault
   const place = line === undefined ? file : `${file}:${line}`
   return new MirrorError('CONFIGURATION_FILE_INVALID', `${place}: ${reason}`, {

@@ -1,4 +1,4 @@
-import type { Client } from '../protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 
 const KINDS = {
   module: /\.(?:tf|tofu)(?:\.json)?$/,
@@ -12,13 +12,13 @@ const KINDS = {
 } as const
 
 /** The kinds of files that decide what `init` installs. */
-export type FileKind = keyof typeof KINDS
+export type TerraformFileKind = keyof typeof KINDS
 
 const TOFU_EXTENSION = /\.tofu(?=(?:\.json|test\.hcl|test\.json)?$)/
 
 /** The kind of a file by its name; undefined for files that clients do not read on their own. */
-export function kindOfFile(name: string): FileKind | undefined {
-  const kind = (Object.keys(KINDS) as FileKind[]).find((each) => KINDS[each].test(name))
+export function getTerraformFileKind(name: string): TerraformFileKind | undefined {
+  const kind = (Object.keys(KINDS) as TerraformFileKind[]).find((each) => KINDS[each].test(name))
   // Clients skip hidden configuration files, but not hidden variable files.
   return name.startsWith('.') && kind !== 'lock' && kind !== 'variables' ? undefined : kind
 }
@@ -27,10 +27,14 @@ export function kindOfFile(name: string): FileKind | undefined {
  * The files of one kind that a client reads, sorted. OpenTofu reads `.tofu` files in place of the `.tf` files with the
  * same name, and Terraform ignores them. The same goes for test files.
  */
-export function selectFiles(names: readonly string[], kind: FileKind, client: Client): string[] {
-  const all = names.filter((name) => kindOfFile(name) === kind).sort()
+export function selectFilesForClient(
+  names: readonly string[],
+  kind: TerraformFileKind,
+  client: TerraformOrTofu,
+): string[] {
+  const all = names.filter((name) => getTerraformFileKind(name) === kind).sort()
   if (client === 'terraform') return all.filter((name) => !isTofuFile(name))
-  const hidden = new Set(all.filter(isTofuFile).map(terraformTwinOf))
+  const hidden = new Set(all.filter(isTofuFile).map(tofuToTfFileName))
   return all.filter((name) => !hidden.has(name))
 }
 
@@ -40,7 +44,7 @@ export function isTofuFile(name: string): boolean {
 }
 
 /** `main.tf` for `main.tofu`. */
-export function terraformTwinOf(name: string): string {
+export function tofuToTfFileName(name: string): string {
   return name.replace(TOFU_EXTENSION, '.tf')
 }
 

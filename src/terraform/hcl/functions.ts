@@ -1,29 +1,29 @@
 import { createRequire } from 'node:module'
 import { posix } from 'node:path'
 import type { parse as parseYaml } from 'yaml'
-import { metered } from './evaluation-budget.ts'
-import { MAX_FILE_LENGTH } from './file-fault.ts'
-import { findMatches, replaceMatches } from './regex.ts'
+import { withEvaluationBudget } from './evaluation-budget.ts'
+import { MAX_HCL_FILE_LENGTH } from './file-fault.ts'
+import { findRegexMatches, replaceRegexMatches } from './regex.ts'
 import {
-  asBoolean,
-  asList,
-  asNumber,
-  asObject,
-  asString,
+  asHclBoolean,
+  asHclList,
+  asHclNumber,
+  asHclObject,
+  asHclString,
   EvaluationError,
-  fromJson,
-  isObject,
-  lazy,
+  type HclObjectValue,
+  type HclValue,
+  isHclObject,
+  jsonToHclValue,
+  lazyValue,
   NotConstant,
-  type ObjectValue,
-  type Value,
 } from './value.ts'
 
 /** Functions by name. They throw `NotConstant`. */
-export type Functions = Readonly<Record<string, (...args: (Value | undefined)[]) => Value>>
+export type HclFunctionTable = Readonly<Record<string, (...args: (HclValue | undefined)[]) => HclValue>>
 
 /** Evaluation is synchronous, so it cannot wait for `import()`. */
-const yamlParser = lazy((): typeof import('./yaml-parser.ts') =>
+const yamlParser = lazyValue((): typeof import('./yaml-parser.ts') =>
   createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './yaml-parser.ts' : './yaml-parser.js'),
 )
 
@@ -49,68 +49,70 @@ const YAML_OPTIONS: Parameters<typeof parseYaml>[2] = {
 }
 
 /** The functions of the language that sources and versions are built with. None has side effects. */
-export const PURE_FUNCTIONS: Functions = {
-  basename: (path) => posix.basename(asString(path)),
+export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
+  basename: (path) => posix.basename(asHclString(path)),
   coalesce: (...values) => values.find((value) => value !== null && value !== '') ?? fail('all arguments are empty'),
-  compact: (list) => asList(list).filter((value) => value !== null && value !== ''),
-  concat: (...lists) => lists.flatMap(asList),
-  contains: (list, value) => asList(list).includes(primitive(value)),
-  dirname: (path) => posix.dirname(asString(path)),
-  distinct: (list) => [...new Set(asList(list).map(primitive))],
+  compact: (list) => asHclList(list).filter((value) => value !== null && value !== ''),
+  concat: (...lists) => lists.flatMap(asHclList),
+  contains: (list, value) => asHclList(list).includes(asPrimitiveValue(value)),
+  dirname: (path) => posix.dirname(asHclString(path)),
+  distinct: (list) => [...new Set(asHclList(list).map(asPrimitiveValue))],
   element: (list, index) =>
-    asList(list).length === 0
+    asHclList(list).length === 0
       ? fail('the list is empty')
-      : (asList(list).at(asNumber(index) % asList(list).length) ?? null),
-  endswith: (text, suffix) => asString(text).endsWith(asString(suffix)),
-  flatten: (list) => flatten(asList(list)),
+      : (asHclList(list).at(asHclNumber(index) % asHclList(list).length) ?? null),
+  endswith: (text, suffix) => asHclString(text).endsWith(asHclString(suffix)),
+  flatten: (list) => flatten(asHclList(list)),
   format,
-  join: (separator, ...lists) => joinWithinLimit(lists.flatMap(asList).map(asString), asString(separator)),
-  jsondecode: (text) => decode(asString(text), JSON.parse),
+  join: (separator, ...lists) =>
+    joinWithinLengthLimit(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
+  jsondecode: (text) => decode(asHclString(text), JSON.parse),
   jsonencode: (value = null) => encodeJson(value),
-  keys: (object) => [...asObject(object).keys()].sort(),
-  length: (value) => (isObject(value) ? value.size : typeof value === 'string' ? value.length : asList(value).length),
+  keys: (object) => [...asHclObject(object).keys()].sort(),
+  length: (value) =>
+    isHclObject(value) ? value.size : typeof value === 'string' ? value.length : asHclList(value).length,
   lookup,
-  lower: (text) => asString(text).toLowerCase(),
-  merge: (...objects) => new Map(objects.flatMap((object) => (object === null ? [] : [...asObject(object)]))),
+  lower: (text) => asHclString(text).toLowerCase(),
+  merge: (...objects) => new Map(objects.flatMap((object) => (object === null ? [] : [...asHclObject(object)]))),
   range,
   regex: (pattern, text) =>
-    findMatches(asString(pattern), asString(text)).next().value ?? fail('regex() does not find a match'),
-  regexall: (pattern, text) => [...findMatches(asString(pattern), asString(text))],
-  replace: (text, search, replacement) => replace(asString(text), asString(search), asString(replacement)),
-  reverse: (list) => asList(list).toReversed(),
+    findRegexMatches(asHclString(pattern), asHclString(text)).next().value ?? fail('regex() does not find a match'),
+  regexall: (pattern, text) => [...findRegexMatches(asHclString(pattern), asHclString(text))],
+  replace: (text, search, replacement) => replace(asHclString(text), asHclString(search), asHclString(replacement)),
+  reverse: (list) => asHclList(list).toReversed(),
   slice(list, start, end) {
-    const [items, from, to] = [asList(list), asNumber(start), asNumber(end)]
+    const [items, from, to] = [asHclList(list), asHclNumber(start), asHclNumber(end)]
     return from < 0 || from > to || to > items.length ? fail('slice() is out of range') : items.slice(from, to)
   },
-  sort: (list) => asList(list).map(asString).sort(),
-  split: (separator, text) => asString(text).split(asString(separator)),
-  startswith: (text, prefix) => asString(text).startsWith(asString(prefix)),
-  strcontains: (text, part) => asString(text).includes(asString(part)),
+  sort: (list) => asHclList(list).map(asHclString).sort(),
+  split: (separator, text) => asHclString(text).split(asHclString(separator)),
+  startswith: (text, prefix) => asHclString(text).startsWith(asHclString(prefix)),
+  strcontains: (text, part) => asHclString(text).includes(asHclString(part)),
   substr: (text, offset, length) =>
-    asString(text)
-      .slice(asNumber(offset))
-      .slice(0, asNumber(length) < 0 ? undefined : asNumber(length)),
-  tobool: (value) => (value === null ? null : asBoolean(value)),
-  tolist: (value) => (value === null ? null : asList(value)),
-  tomap: (value) => (value === null ? null : asObject(value)),
-  tostring: (value) => (value === null ? null : asString(value)),
-  chomp: (text) => asString(text).replace(/(?<![\r\n])[\r\n]+$/, ''),
-  trimprefix: (text, prefix) => trimAffix(asString(text), asString(prefix), 'start'),
-  trimspace: (text) => asString(text).trim(),
-  trimsuffix: (text, suffix) => trimAffix(asString(text), asString(suffix), 'end'),
-  upper: (text) => asString(text).toUpperCase(),
-  values: (object) => sortedMembers(asObject(object)).map(([, member]) => member()),
+    asHclString(text)
+      .slice(asHclNumber(offset))
+      .slice(0, asHclNumber(length) < 0 ? undefined : asHclNumber(length)),
+  tobool: (value) => (value === null ? null : asHclBoolean(value)),
+  tolist: (value) => (value === null ? null : asHclList(value)),
+  tomap: (value) => (value === null ? null : asHclObject(value)),
+  tostring: (value) => (value === null ? null : asHclString(value)),
+  chomp: (text) => asHclString(text).replace(/(?<![\r\n])[\r\n]+$/, ''),
+  trimprefix: (text, prefix) => trimAffix(asHclString(text), asHclString(prefix), 'start'),
+  trimspace: (text) => asHclString(text).trim(),
+  trimsuffix: (text, suffix) => trimAffix(asHclString(text), asHclString(suffix), 'end'),
+  upper: (text) => asHclString(text).toUpperCase(),
+  values: (object) => sortedObjectMembers(asHclObject(object)).map(([, member]) => member()),
   yamldecode(text) {
-    if (asString(text).length > MAX_YAML_LENGTH) throw new NotConstant('the YAML text is too large')
+    if (asHclString(text).length > MAX_YAML_LENGTH) throw new NotConstant('the YAML text is too large')
     const { parse } = yamlParser()
-    return decode(asString(text), (yaml) => parse(yaml, YAML_OPTIONS))
+    return decode(asHclString(text), (yaml) => parse(yaml, YAML_OPTIONS))
   },
 }
 
 /** Checks the length first: a few lines of HCL can describe gigabytes. @throws NotConstant */
-export function joinWithinLimit(texts: readonly string[], separator = ''): string {
+export function joinWithinLengthLimit(texts: readonly string[], separator = ''): string {
   const length = texts.reduce((sum, text) => sum + text.length + separator.length, 0)
-  if (length > MAX_FILE_LENGTH) throw new NotConstant('its value is too large')
+  if (length > MAX_HCL_FILE_LENGTH) throw new NotConstant('its value is too large')
   return texts.join(separator)
 }
 
@@ -118,55 +120,55 @@ export function joinWithinLimit(texts: readonly string[], separator = ''): strin
  * Comparisons are supported only for primitive values.
  * @throws NotConstant
  */
-export function primitive(value: Value | undefined): Value {
+export function asPrimitiveValue(value: HclValue | undefined): HclValue {
   if (typeof value === 'object' && value !== null) throw new NotConstant('lists and objects are not compared')
   return value ?? null
 }
 
 /** The members of an object in the order in which clients visit them. */
-export function sortedMembers(object: ObjectValue): [string, () => Value][] {
+export function sortedObjectMembers(object: HclObjectValue): [string, () => HclValue][] {
   return [...object].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-function encodeJson(value: Value): string {
+function encodeJson(value: HclValue): string {
   if (Array.isArray(value))
-    return `[${joinWithinLimit(
-      value.map((item) => metered(() => encodeJson(item))),
+    return `[${joinWithinLengthLimit(
+      value.map((item) => withEvaluationBudget(() => encodeJson(item))),
       ',',
     )}]`
-  if (!isObject(value))
+  if (!isHclObject(value))
     return JSON.stringify(value).replace(/[<>&]/g, (mark) => `\\u00${mark.charCodeAt(0).toString(16)}`)
-  const members = sortedMembers(value).map(
-    ([name, member]) => `${encodeJson(name)}:${metered(() => encodeJson(member()))}`,
+  const members = sortedObjectMembers(value).map(
+    ([name, member]) => `${encodeJson(name)}:${withEvaluationBudget(() => encodeJson(member()))}`,
   )
-  return `{${joinWithinLimit(members, ',')}}`
+  return `{${joinWithinLengthLimit(members, ',')}}`
 }
 
-function flatten(list: readonly Value[]): Value[] {
-  return list.flatMap((item) => (Array.isArray(item) ? metered(() => flatten(item)) : [item]))
+function flatten(list: readonly HclValue[]): HclValue[] {
+  return list.flatMap((item) => (Array.isArray(item) ? withEvaluationBudget(() => flatten(item)) : [item]))
 }
 
-function format(pattern: Value | undefined, ...values: (Value | undefined)[]): string {
-  const parts = asString(pattern)
+function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)[]): string {
+  const parts = asHclString(pattern)
     .split(/(%.?)/s)
     .map((part) => {
       if (!part.startsWith('%')) return part
       if (part === '%%') return '%'
-      if (/^%[sdv]$/.test(part)) return asString(primitive(values.shift()))
+      if (/^%[sdv]$/.test(part)) return asHclString(asPrimitiveValue(values.shift()))
       throw new NotConstant('format() is only evaluated with %s, %d and %v')
     })
-  return joinWithinLimit(parts)
+  return joinWithinLengthLimit(parts)
 }
 
-function lookup(object: Value | undefined, key: Value | undefined, fallback: Value | undefined): Value {
-  const member = asObject(object).get(asString(key))
+function lookup(object: HclValue | undefined, key: HclValue | undefined, fallback: HclValue | undefined): HclValue {
+  const member = asHclObject(object).get(asHclString(key))
   if (member !== undefined) return member()
   return fallback === undefined ? fail('lookup() does not find its key') : fallback
 }
 
-function range(...args: (Value | undefined)[]): number[] {
+function range(...args: (HclValue | undefined)[]): number[] {
   if (args.length === 0 || args.length > 3) fail('range() takes one to three arguments')
-  const [start = 0, end = 0, step = end < start ? -1 : 1] = (args.length === 1 ? [0, ...args] : args).map(asNumber)
+  const [start = 0, end = 0, step = end < start ? -1 : 1] = (args.length === 1 ? [0, ...args] : args).map(asHclNumber)
   // Clients add fractions with more precision.
   if (![start, end, step].every(Number.isSafeInteger)) throw new NotConstant('range() is only evaluated with integers')
   const length = start === end ? 0 : (end - start) / step
@@ -175,8 +177,9 @@ function range(...args: (Value | undefined)[]): number[] {
 }
 
 function replace(text: string, search: string, replacement: string): string {
-  if (/^\/.*\/$/s.test(search)) return joinWithinLimit(replaceMatches(search.slice(1, -1), text, replacement))
-  return joinWithinLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
+  if (/^\/.*\/$/s.test(search))
+    return joinWithinLengthLimit(replaceRegexMatches(search.slice(1, -1), text, replacement))
+  return joinWithinLengthLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
 }
 
 function trimAffix(text: string, part: string, side: 'start' | 'end'): string {
@@ -184,9 +187,9 @@ function trimAffix(text: string, part: string, side: 'start' | 'end'): string {
   return text.endsWith(part) ? text.slice(0, text.length - part.length) : text
 }
 
-function decode(text: string, parse: (text: string) => unknown): Value {
+function decode(text: string, parse: (text: string) => unknown): HclValue {
   try {
-    return fromJson(parse(text))
+    return jsonToHclValue(parse(text))
   } catch {
     return fail('a JSON or YAML text is invalid')
   }

@@ -5,14 +5,14 @@ export interface HclBody {
 }
 
 /** An argument, an item of a list or an entry of an object. */
-export interface HclItem {
-  readonly value: Expression
+export interface ExpressionWithLine {
+  readonly value: HclExpression
   /** Where the value begins. */
   readonly line: number
 }
 
 /** `name = value`. */
-export interface HclAttribute extends HclItem {
+export interface HclAttribute extends ExpressionWithLine {
   /** The line of the name. */
   readonly nameLine: number
 }
@@ -26,43 +26,53 @@ export interface HclBlock {
 }
 
 /** An unevaluated value. Literals stand for themselves. */
-export type Expression = string | number | boolean | null | CompoundExpression
+export type HclExpression = string | number | boolean | null | CompoundExpression
 
 /** Every expression except a literal. `a.b` is an index like `a["b"]`, and `-a` like `0 - a`. */
 export type CompoundExpression =
   | { readonly kind: 'name'; readonly name: string }
-  | { readonly kind: 'index'; readonly of: Expression; readonly key: Expression; readonly hasBrackets: boolean }
-  | { readonly kind: 'splat'; readonly of: Expression }
-  | { readonly kind: 'list'; readonly items: readonly HclItem[] }
-  | { readonly kind: 'object'; readonly entries: readonly (HclItem & { readonly key: Expression })[] }
-  | { readonly kind: 'template'; readonly parts: readonly Expression[] }
-  | { readonly kind: 'call'; readonly name: string; readonly args: readonly Expression[]; readonly spreads: boolean }
-  | { readonly kind: 'operation'; readonly operator: string; readonly left: Expression; readonly right: Expression }
-  | { readonly kind: 'condition'; readonly test: Expression; readonly yes: Expression; readonly no: Expression }
+  | { readonly kind: 'index'; readonly of: HclExpression; readonly key: HclExpression; readonly hasBrackets: boolean }
+  | { readonly kind: 'splat'; readonly of: HclExpression }
+  | { readonly kind: 'list'; readonly items: readonly ExpressionWithLine[] }
+  | { readonly kind: 'object'; readonly entries: readonly (ExpressionWithLine & { readonly key: HclExpression })[] }
+  | { readonly kind: 'template'; readonly parts: readonly HclExpression[] }
+  | { readonly kind: 'call'; readonly name: string; readonly args: readonly HclExpression[]; readonly spreads: boolean }
+  | {
+      readonly kind: 'operation'
+      readonly operator: string
+      readonly left: HclExpression
+      readonly right: HclExpression
+    }
+  | {
+      readonly kind: 'condition'
+      readonly test: HclExpression
+      readonly yes: HclExpression
+      readonly no: HclExpression
+    }
   | ForExpression
   /** In a file that Terragrunt generates: a value whose text is only generated if it is needed. */
-  | { readonly kind: 'deferred'; readonly generate: () => Expression }
+  | { readonly kind: 'deferred'; readonly generate: () => HclExpression }
 
 /** `[for k, v in collection : value if filter]`. With `key`, it builds an object. */
 export interface ForExpression {
   readonly kind: 'for'
   readonly keyName: string | undefined
   readonly valueName: string
-  readonly collection: Expression
-  readonly value: Expression
-  readonly key?: Expression | undefined
-  readonly filter?: Expression | undefined
+  readonly collection: HclExpression
+  readonly value: HclExpression
+  readonly key?: HclExpression | undefined
+  readonly filter?: HclExpression | undefined
   /** Values with the same key are collected in a list. */
   readonly groups?: boolean
 }
 
-export function isKind<Kind extends CompoundExpression['kind']>(
-  expression: Expression,
+export function isExpressionKind<Kind extends CompoundExpression['kind']>(
+  expression: HclExpression,
   kind: Kind,
 ): expression is Extract<CompoundExpression, { kind: Kind }> {
   return typeof expression === 'object' && expression?.kind === kind
 }
 
-export function blocksOf({ blocks }: HclBody, type: string): HclBlock[] {
+export function getBlocksOfType({ blocks }: HclBody, type: string): HclBlock[] {
   return blocks.filter((block) => block.type === type)
 }

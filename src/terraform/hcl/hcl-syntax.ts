@@ -1,5 +1,5 @@
-import { readExpression, readQuoted } from './expression-syntax.ts'
-import { FileFault, withinLimits } from './file-fault.ts'
+import { readHclExpression, readQuotedString } from './expression-syntax.ts'
+import { FileFault, parseWithinLimits } from './file-fault.ts'
 import type { HclAttribute, HclBlock, HclBody } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 
@@ -8,7 +8,7 @@ import { HclCursor } from './hcl-cursor.ts'
  * @throws FileFault with the line at which clients stop; also for a text that is too large or nested too deeply
  */
 export function parseHcl(text: string): HclBody {
-  return withinLimits(text, () => readBody(new HclCursor(text.replace(/^\ufeff/, ''))))
+  return parseWithinLimits(text, () => readBody(new HclCursor(text.replace(/^\ufeff/, ''))))
 }
 
 /** Reads to the end of the text, or to the closing brace of the block that begins at `blockLine`. */
@@ -37,13 +37,13 @@ function readBody(cursor: HclCursor, blockLine?: number): HclBody {
 
 function readAttribute(cursor: HclCursor): HclAttribute {
   const { line } = cursor
-  return { value: readExpression(cursor), line, nameLine: line }
+  return { value: readHclExpression(cursor), line, nameLine: line }
 }
 
 function readBlock(cursor: HclCursor, type: string, line: number): HclBlock {
   const labels: string[] = []
   while (!cursor.take('{')) {
-    const label = cursor.take('"') ? readQuoted(cursor) : cursor.name()
+    const label = cursor.take('"') ? readQuotedString(cursor) : cursor.name()
     if (typeof label === 'string') labels.push(label)
     else if (label !== undefined) throw cursor.fault('Invalid string literal: a label cannot be evaluated')
     else if (labels.length === 0) throw cursor.fault('Argument or block definition required: this is neither')

@@ -7,12 +7,12 @@ export function formatHcl1(items: readonly Hcl1Item[]): string {
     .join('')
 }
 
-export function createBlock(keys: readonly string[], items: readonly Hcl1Item[]): Hcl1Item {
+export function createHcl1Block(keys: readonly string[], items: readonly Hcl1Item[]): Hcl1Item {
   return { keys, line: 0, isAssigned: false, value: { kind: 'object', items, line: 0 } }
 }
 
 /** An argument with a string, or with a list of strings. */
-export function createArgument(name: string, value: string | readonly string[]): Hcl1Item {
+export function createHcl1Argument(name: string, value: string | readonly string[]): Hcl1Item {
   const toText = (text: string): Hcl1Value => ({ kind: 'text', text, line: 0 })
   const parsed =
     typeof value === 'string' ? toText(value) : { kind: 'list' as const, values: value.map(toText), line: 0 }

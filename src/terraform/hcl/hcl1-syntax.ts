@@ -1,4 +1,4 @@
-import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
+import { FileFault, MAX_HCL_FILE_LENGTH } from './file-fault.ts'
 import { Hcl1Scanner, type Hcl1Token } from './hcl1-scanner.ts'
 import type { Hcl1Item, Hcl1List, Hcl1Literal, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 
@@ -15,7 +15,7 @@ export interface Hcl1File {
  * @throws FileFault with the line at which clients stop
  */
 export function parseHcl1(text: string): Hcl1File {
-  if (text.length > MAX_FILE_LENGTH) throw new FileFault(`it has more than ${MAX_FILE_LENGTH} characters`)
+  if (text.length > MAX_HCL_FILE_LENGTH) throw new FileFault(`it has more than ${MAX_HCL_FILE_LENGTH} characters`)
   const isJson = /^\s*\{/.test(text) && !text.startsWith('\ufeff')
   const scanner = new Hcl1Scanner(text.replaceAll('\r\n', '\n'), { isJson })
   try {

@@ -7,7 +7,7 @@ import type { Hcl1Item, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
  */
 
 /** Lines count from 1. */
-export interface PlacedText {
+export interface StringWithLine {
   readonly text: string
   readonly line: number
 }
@@ -16,22 +16,22 @@ export interface PlacedText {
  * Returns undefined if the argument is not set.
  * @throws FileFault
  */
-export function readText(object: Hcl1Object, name: string): PlacedText | undefined {
+export function readHcl1String(object: Hcl1Object, name: string): StringWithLine | undefined {
   return itemsNamed(object, name)
-    .map((item) => toText(item, name))
+    .map((item) => toHcl1String(item, name))
     .at(-1)
 }
 
 /** @throws FileFault */
-export function readTexts(object: Hcl1Object, name: string): PlacedText[] {
+export function readHcl1StringList(object: Hcl1Object, name: string): StringWithLine[] {
   return itemsNamed(object, name).flatMap(({ keys, value, line }) => {
     if (value.kind !== 'list' || keys.length > 1) throw new FileFault(`${name} must be a list of strings`, line)
-    return value.values.map((each) => toText({ keys, value: each, line }, name))
+    return value.values.map((each) => toHcl1String({ keys, value: each, line }, name))
   })
 }
 
 /** @throws FileFault */
-export function checkFlag(object: Hcl1Object, name: string): void {
+export function checkHcl1Boolean(object: Hcl1Object, name: string): void {
   for (const { value, line } of itemsNamed(object, name)) {
     if ('text' in value && /^(?:true|false|0|1)$/i.test(value.text) && value.kind !== 'float') continue
     throw new FileFault(`${name} must be true or false`, line)
@@ -39,12 +39,12 @@ export function checkFlag(object: Hcl1Object, name: string): void {
 }
 
 /** An entry of a map: `name "label" { … }`, or `name = { label = … }`. */
-export interface MapEntry extends PlacedText {
+export interface Hcl1MapEntry extends StringWithLine {
   readonly value: Hcl1Value
 }
 
 /** The entries of a map, each by its label. @throws FileFault */
-export function readMap(object: Hcl1Object, name: string): MapEntry[] {
+export function readHcl1Map(object: Hcl1Object, name: string): Hcl1MapEntry[] {
   return itemsNamed(object, name).flatMap((item) => {
     if (item.keys.length > 1) return [toEntry({ ...item, keys: item.keys.slice(1) })]
     if (item.value.kind !== 'object') throw new FileFault(`${name} must be a block`, item.line)
@@ -53,20 +53,23 @@ export function readMap(object: Hcl1Object, name: string): MapEntry[] {
 }
 
 /** @throws FileFault */
-export function toObject({ text, value, line }: MapEntry): Hcl1Object {
+export function toHcl1Object({ text, value, line }: Hcl1MapEntry): Hcl1Object {
   if (value.kind === 'object') return value
   throw new FileFault(`${text} must be a block`, line)
 }
 
 /** @throws FileFault */
-export function toText({ keys, value, line }: Pick<Hcl1Item, 'keys' | 'value' | 'line'>, name: string): PlacedText {
+export function toHcl1String(
+  { keys, value, line }: Pick<Hcl1Item, 'keys' | 'value' | 'line'>,
+  name: string,
+): StringWithLine {
   if ((value.kind === 'text' || value.kind === 'integer') && keys.length === 1) {
     return { text: value.text, line: value.line }
   }
   throw new FileFault(`${name} must be a quoted string`, keys.length > 1 ? line : value.line)
 }
 
-function toEntry(item: Hcl1Item): MapEntry {
+function toEntry(item: Hcl1Item): Hcl1MapEntry {
   const { line, value, keys } = item
   const [text = '', ...rest] = keys
   if (rest.length === 0) return { text, line, value }

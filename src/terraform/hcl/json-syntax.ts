@@ -1,10 +1,19 @@
-import { parseTemplate } from './expression-syntax.ts'
-import { FileFault, withinLimits } from './file-fault.ts'
-import { type Expression, type HclAttribute, type HclBlock, type HclBody, type HclItem, isKind } from './hcl-body.ts'
+import { parseHclTemplate } from './expression-syntax.ts'
+import { FileFault, parseWithinLimits } from './file-fault.ts'
+import {
+  type ExpressionWithLine,
+  type HclAttribute,
+  type HclBlock,
+  type HclBody,
+  type HclExpression,
+  isExpressionKind,
+} from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 
 /** The names that are blocks. JSON itself does not distinguish blocks from arguments. */
-export type JsonSchema = Readonly<Record<string, { readonly labels: number; readonly blocks?: JsonSchema }>>
+export type HclJsonBlockSchema = Readonly<
+  Record<string, { readonly labels: number; readonly blocks?: HclJsonBlockSchema }>
+>
 
 const STRING = /"[^"\\]*(?:\\.[^"\\]*)*"/y
 const SCALAR = /[\w.+-]+/y
@@ -14,8 +23,8 @@ const SEPARATORS = /[\s,:]*/y
  * Parses the JSON syntax of HCL. Labels are nested objects, or lists of them. Strings are templates.
  * @throws FileFault for what is not JSON, or not an object
  */
-export function parseHclJson(text: string, schema: JsonSchema): HclBody {
-  return withinLimits(text, () => {
+export function parseHclJson(text: string, schema: HclJsonBlockSchema): HclBody {
+  return parseWithinLimits(text, () => {
     validate(text)
     return readBody(toObjects(readItem(new HclCursor(text))), schema)
   })
@@ -34,17 +43,17 @@ function validate(text: string): void {
 }
 
 /** Reads valid JSON. Unlike `JSON.parse`, it records lines and keeps duplicate names, which repeated blocks have. */
-function readItem(cursor: HclCursor): HclItem {
+function readItem(cursor: HclCursor): ExpressionWithLine {
   const isAt = (mark: string) => cursor.match(SEPARATORS) !== undefined && cursor.take(mark)
   cursor.match(SEPARATORS)
   const { line } = cursor
   if (isAt('[')) {
-    const items: HclItem[] = []
+    const items: ExpressionWithLine[] = []
     while (!isAt(']')) items.push(readItem(cursor))
     return { line, value: { kind: 'list', items } }
   }
   if (isAt('{')) {
-    const entries: (HclItem & { key: string })[] = []
+    const entries: (ExpressionWithLine & { key: string })[] = []
     while (!isAt('}')) entries.push({ key: JSON.parse(cursor.match(STRING) ?? ''), ...readItem(cursor) })
     return { line, value: { kind: 'object', entries } }
   }
@@ -52,27 +61,27 @@ function readItem(cursor: HclCursor): HclItem {
 }
 
 /** Clients take some strings literally, such as descriptions, so an invalid template is not an error. */
-function asTemplate(value: Expression): Expression {
+function asTemplate(value: HclExpression): HclExpression {
   if (typeof value !== 'string' || !/[$%]\{/.test(value)) return value
   try {
-    return parseTemplate(value)
+    return parseHclTemplate(value)
   } catch (error) {
     if (error instanceof FileFault) return value
     throw error
   }
 }
 
-type JsonObject = Extract<Expression, { kind: 'object' }> & { readonly line: number }
+type JsonObject = Extract<HclExpression, { kind: 'object' }> & { readonly line: number }
 
 /** The block bodies in a value: one for an object, one per item for a list, and none for null. */
-function toObjects({ line, value }: HclItem): JsonObject[] {
+function toObjects({ line, value }: ExpressionWithLine): JsonObject[] {
   if (value === null) return []
-  if (isKind(value, 'object')) return [{ ...value, line }]
-  if (isKind(value, 'list')) return value.items.flatMap(toObjects)
+  if (isExpressionKind(value, 'object')) return [{ ...value, line }]
+  if (isExpressionKind(value, 'list')) return value.items.flatMap(toObjects)
   throw new FileFault('Incorrect JSON value type: an object is expected', line)
 }
 
-function readBody(objects: readonly JsonObject[], schema: JsonSchema = {}): HclBody {
+function readBody(objects: readonly JsonObject[], schema: HclJsonBlockSchema = {}): HclBody {
   const attributes = new Map<string, HclAttribute>()
   const blocks: HclBlock[][] = []
   for (const { key, ...item } of objects.flatMap(({ entries }) => entries)) {
@@ -85,7 +94,12 @@ function readBody(objects: readonly JsonObject[], schema: JsonSchema = {}): HclB
   return { attributes, blocks: blocks.flat() }
 }
 
-function readBlocks(type: string, item: HclItem, schema: JsonSchema[string], labels: readonly string[]): HclBlock[] {
+function readBlocks(
+  type: string,
+  item: ExpressionWithLine,
+  schema: HclJsonBlockSchema[string],
+  labels: readonly string[],
+): HclBlock[] {
   return toObjects(item).flatMap((object): HclBlock[] => {
     const { line, entries } = object
     if (labels.length === schema.labels) return [{ type, labels, line, body: readBody([object], schema.blocks) }]

@@ -4,4 +4,4 @@ import { AsyncLocalStorage } from 'node:async_hooks'
  * Receives the number of syntax nodes that the current work retains in memory, in the tree of a request, a fetched
  * module or a Terragrunt unit. If the listener throws, the scan ends.
  */
-export const keptSyntax = new AsyncLocalStorage<(nodes: number) => void>()
+export const retainedSyntaxListener = new AsyncLocalStorage<(nodes: number) => void>()

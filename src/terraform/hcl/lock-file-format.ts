@@ -1,21 +1,23 @@
-import { CLIENTS, type Client } from '../protocol/client-configuration.ts'
+import { TERRAFORM_CLIS, type TerraformOrTofu } from '../protocol/client-configuration.ts'
 import { displayHostname } from '../protocol/hostname.ts'
 import type { LockedProvider } from './lock-file.ts'
 
 type Entry = Omit<LockedProvider, 'line'>
 
 /** A lock file exactly as `client` writes it. */
-export function formatLockFile(providers: readonly Entry[], client: Client): string {
-  const header = `# This file is maintained automatically by "${CLIENTS[client].command} init".\n# Manual edits may be lost in future updates.\n`
+export function formatLockFile(providers: readonly Entry[], client: TerraformOrTofu): string {
+  const header = `# This file is maintained automatically by "${TERRAFORM_CLIS[client].command} init".\n# Manual edits may be lost in future updates.\n`
   const keyOf = ({ address: { hostname, namespace, type } }: Entry) => `${hostname} ${namespace} ${type}`
   const sorted = providers.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
   return [header, ...sorted.map(formatProvider)].join('\n')
 }
 
 /** The client that wrote a lock file, by its header or else by its registries. */
-export function findWriter(text: string, providers: readonly Entry[]): Client {
+export function detectLockFileClient(text: string, providers: readonly Entry[]): TerraformOrTofu {
   const [, named] = /^#.*"(terraform|tofu) init"/.exec(text) ?? []
-  const isTofu = named ? named === 'tofu' : providers.some(({ address }) => address.hostname === CLIENTS.tofu.registry)
+  const isTofu = named
+    ? named === 'tofu'
+    : providers.some(({ address }) => address.hostname === TERRAFORM_CLIS.tofu.registry)
   return isTofu ? 'tofu' : 'terraform'
 }
 

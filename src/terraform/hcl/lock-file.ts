@@ -3,10 +3,10 @@ import { displayHostname } from '../protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../protocol/provider-address.ts'
 import { parseVersion, type Version } from '../protocol/versions/version.ts'
 import { formatVersionConstraint, parseVersionConstraint } from '../protocol/versions/version-constraint.ts'
-import { FileFault, fileInvalid } from './file-fault.ts'
-import { type Expression, type HclAttribute, type HclBlock, type HclBody, isKind } from './hcl-body.ts'
+import { FileFault, toInvalidFileError } from './file-fault.ts'
+import { type HclAttribute, type HclBlock, type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { parseHcl } from './hcl-syntax.ts'
-import { isBuiltin, parseProviderSource } from './provider-source.ts'
+import { isBuiltinProvider, parseProviderSource } from './provider-source.ts'
 
 /** One provider of a `.terraform.lock.hcl`. */
 export interface LockedProvider {
@@ -20,7 +20,7 @@ export interface LockedProvider {
   readonly line: number
 }
 
-export const LOCK_FILE = '.terraform.lock.hcl'
+export const LOCK_FILE_NAME = '.terraform.lock.hcl'
 
 /** Even a configuration with hundreds of modules has only a few dozen. */
 const MAX_PROVIDERS = 2_000
@@ -30,11 +30,11 @@ const ARGUMENTS: ReadonlySet<string> = new Set(['version', 'constraints', 'hashe
  * Parses the text of a lock file. `file` is its name in errors.
  * @throws MirrorError `CONFIGURATION_FILE_INVALID` with file, line and reason, for what Terraform rejects too
  */
-export async function readLockFile(text: string, file = LOCK_FILE): Promise<LockedProvider[]> {
+export async function readLockFile(text: string, file = LOCK_FILE_NAME): Promise<LockedProvider[]> {
   try {
     return readLockedProviders(parseHcl(text))
   } catch (error) {
-    throw error instanceof FileFault ? fileInvalid(file, error) : error
+    throw error instanceof FileFault ? toInvalidFileError(file, error) : error
   }
 }
 
@@ -82,7 +82,7 @@ function parseAddress(text: string, line: number): ProviderAddress {
     if (isMirrorError(error)) throw invalid(error.message)
     throw error
   }
-  if (isBuiltin(address)) throw invalid(`${text} is a part of Terraform and has no version of its own`)
+  if (isBuiltinProvider(address)) throw invalid(`${text} is a part of Terraform and has no version of its own`)
   const canonical = `${displayHostname(address.hostname)}/${address.namespace}/${address.type}`
   if (text === canonical) return address
   throw new FileFault(`Non-normalized provider source address: it must be written ${JSON.stringify(canonical)}`, line)
@@ -136,7 +136,7 @@ function readConstraints(attribute: HclAttribute | undefined): string | undefine
 function readHashes(attribute: HclAttribute | undefined): readonly string[] {
   if (attribute === undefined) return []
   const { value, line } = attribute
-  if (!isKind(value, 'list')) throw new FileFault('Invalid expression: a list of hashes is expected', line)
+  if (!isExpressionKind(value, 'list')) throw new FileFault('Invalid expression: a list of hashes is expected', line)
   if (value.items.length === 0) throw new FileFault('Invalid provider hash set: it is empty; leave it out', line)
   const hashes = new Set<string>()
   for (const item of value.items) {
@@ -151,10 +151,10 @@ function readHashes(attribute: HclAttribute | undefined): readonly string[] {
 }
 
 /** Terraform converts numbers and booleans to strings. */
-function readText(value: Expression, line: number): string {
+function readText(value: HclExpression, line: number): string {
   if (typeof value === 'string') return value
   if (typeof value === 'number' || typeof value === 'boolean') return String(value)
-  if (value === null || isKind(value, 'list') || isKind(value, 'object')) {
+  if (value === null || isExpressionKind(value, 'list') || isExpressionKind(value, 'object')) {
     throw new FileFault('Unsuitable value type: a string is expected', line)
   }
   throw new FileFault('Variables not allowed: this needs evaluation', line)

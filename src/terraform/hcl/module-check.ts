@@ -1,40 +1,47 @@
 import { isUtf8 } from 'node:buffer'
 import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { pause } from '../../base/concurrency/pause.ts'
+import { yieldToEventLoop } from '../../base/concurrency/pause.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
-import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
-import { kindOfFile } from './file-names.ts'
-import { checkReferences, isOutside, MODULE, type ModuleText, toPattern, valuesIn } from './file-references.ts'
-import { type Expression, type HclBody, isKind } from './hcl-body.ts'
-import { readModule } from './module-needs.ts'
-import { type Problem, startReading } from './needs.ts'
-import { filesInMemory, parentOf, SourceTree } from './source-tree.ts'
+import { FileFault, MAX_HCL_FILE_LENGTH } from './file-fault.ts'
+import { getTerraformFileKind } from './file-names.ts'
+import {
+  checkFileReferences,
+  expressionToPathPattern,
+  isOutsidePackage,
+  listLocalAndVarPatterns,
+  type ModuleString,
+  PATH_MODULE_MARKER,
+} from './file-references.ts'
+import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { scanModuleRequirements } from './module-needs.ts'
+import { type ScanProblem, startRequirementScan } from './needs.ts'
+import { createInMemoryFiles, getParentPath, SourceTree } from './source-tree.ts'
 
 /** The files of a module package, by path. */
-export type PackageFiles = ReadonlyMap<string, { readonly size: number; read(): AsyncIterable<Uint8Array> }>
+export type ModulePackageFiles = ReadonlyMap<string, { readonly size: number; read(): AsyncIterable<Uint8Array> }>
 
 /** Complete sentences, each with its remedy. */
-export interface Findings {
+export interface ModuleCheckFindings {
   /** Reasons not to publish. */
   readonly errors: readonly string[]
   readonly warnings: readonly string[]
 }
 
-export interface CheckOptions {
+export interface ModuleCheckOptions {
   /** Files that the author has, but the package lacks. */
   readonly leftOut?: readonly string[]
   readonly signal?: AbortSignal | undefined
 }
 
-export interface CheckedModule extends Findings {
+export interface ModuleCheckResult extends ModuleCheckFindings {
   /**
    * True for a directory that callers may use as a module. With `isIntended`, the directory counts as part of the
    * package even if it is missing.
    */
   isCallable(directory: string, isIntended: boolean): boolean
   /** The strings in those directories. */
-  listTexts(): Promise<ModuleText[]>
+  listTexts(): Promise<ModuleString[]>
 }
 
 const MAX_TOTAL_BYTES = 32_000_000
@@ -48,7 +55,7 @@ const ABSOLUTE_SOURCE = /^(?:\/|[a-z]:[/\\]|file:)/i
 
 /** True for a file that clients read as part of a module. */
 export function isModuleFile(path: string): boolean {
-  return kindOfFile(posix.basename(path)) === 'module'
+  return getTerraformFileKind(posix.basename(path)) === 'module'
 }
 
 /**
@@ -56,21 +63,24 @@ export function isModuleFile(path: string): boolean {
  * there is no root, and all modules that those call.
  * @throws any error from reading a file, or the signal's abort reason
  */
-export async function checkModule(files: PackageFiles, options: CheckOptions): Promise<CheckedModule> {
+export async function checkModulePackage(
+  files: ModulePackageFiles,
+  options: ModuleCheckOptions,
+): Promise<ModuleCheckResult> {
   const { signal } = options
   const texts = await readTexts(files)
-  const directories = [...new Set([...texts.keys()].map(parentOf))]
+  const directories = [...new Set([...texts.keys()].map(getParentPath))]
   const hasRoot = directories.includes('')
   const entryModules = directories.filter(
     (path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)),
   )
-  const tree = new SourceTree(filesInMemory(texts))
+  const tree = new SourceTree(createInMemoryFiles(texts))
   const used = new Set(entryModules)
   const errors = new Set<string>()
   const warnings = new Set<string>()
   for (const client of ['terraform', 'tofu'] as const) {
-    const scan = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
-    for (const path of entryModules) await readModule({ tree, path }, scan)
+    const scan = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
+    for (const path of entryModules) await scanModuleRequirements({ tree, path }, scan)
     const { problems, calls, called } = scan.needs
     for (const path of called) used.add(path)
     for (const problem of problems) (problem.kind === 'unknown' ? warnings : errors).add(describe(problem))
@@ -78,7 +88,7 @@ export async function checkModule(files: PackageFiles, options: CheckOptions): P
       errors.add(`${file}:${line} calls ${source}, which clients do not have. Use a relative path inside the module.`)
     }
   }
-  const usedFiles = [...texts.keys()].filter((path) => used.has(parentOf(path)))
+  const usedFiles = [...texts.keys()].filter((path) => used.has(getParentPath(path)))
   const contents = await checkContents(tree, usedFiles, { ...options, files })
   const isCallable = (path: string, isIntended: boolean): boolean =>
     used.has(path) ||
@@ -96,19 +106,19 @@ export async function checkModule(files: PackageFiles, options: CheckOptions): P
     warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${entryModules[0]}.`)
   }
   const listTexts = async () => {
-    const callable = [...texts.keys()].filter((path) => isCallable(parentOf(path), true))
+    const callable = [...texts.keys()].filter((path) => isCallable(getParentPath(path), true))
     return [...contents.texts, ...(await Array.fromAsync(findStrings(tree, callable, { isCertain: false, signal })))]
   }
   return { errors: limitFindings([...errors]), warnings: limitFindings([...warnings]), isCallable, listTexts }
 }
 
 /** The text of a file that is too large is undefined. */
-async function readTexts(files: PackageFiles): Promise<Map<string, string | undefined>> {
+async function readTexts(files: ModulePackageFiles): Promise<Map<string, string | undefined>> {
   const texts = new Map<string, string | undefined>()
   let total = 0
   for (const [path, file] of files) {
     if (!isModuleFile(path)) continue
-    const fits = file.size <= MAX_FILE_LENGTH && total + file.size <= MAX_TOTAL_BYTES
+    const fits = file.size <= MAX_HCL_FILE_LENGTH && total + file.size <= MAX_TOTAL_BYTES
     total += fits ? file.size : 0
     texts.set(path, fits ? decode(await buffer(file.read())) : undefined)
   }
@@ -121,12 +131,12 @@ function decode(bytes: Buffer): string {
   return isUtf8(bytes) ? text.replaceAll(NOT_UTF8, '?') : text
 }
 
-function describe({ file, line, kind, reason, directory = '' }: Problem): string {
+function describe({ file, line, kind, reason, directory = '' }: ScanProblem): string {
   const place = `${file}:${line}`
   const sentence = reason.replace(/\.$/, '')
   if (kind === 'unknown') return `${place} was not checked: ${sentence}.`
   if (kind !== 'missing') return `${place} is not valid: ${sentence}.`
-  return isOutside(directory)
+  return isOutsidePackage(directory)
     ? `${place} calls ${directory}, which is outside the module. Publish it as its own module and call it by its address, or publish a directory that contains both.`
     : `${place} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
 }
@@ -135,11 +145,11 @@ function describe({ file, line, kind, reason, directory = '' }: Problem): string
 async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
-  { files, signal, leftOut = [] }: CheckOptions & { readonly files: PackageFiles },
-): Promise<Findings & { texts: ModuleText[] }> {
+  { files, signal, leftOut = [] }: ModuleCheckOptions & { readonly files: ModulePackageFiles },
+): Promise<ModuleCheckFindings & { texts: ModuleString[] }> {
   const errors: string[] = []
   for (const file of usedFiles) {
-    await pause({ signal })
+    await yieldToEventLoop({ signal })
     const body = parseOrSkip(tree, file)
     for (const line of file.endsWith('.json') ? [] : findUnsupportedBlockLines(body)) {
       errors.push(`${file}:${line} is not valid: it is not a block that a module can have.`)
@@ -150,7 +160,7 @@ async function checkContents(
     }
   }
   const texts = await Array.fromAsync(findStrings(tree, usedFiles, { isCertain: true, signal }))
-  const found = checkReferences(texts, [...files.keys(), ...leftOut])
+  const found = checkFileReferences(texts, [...files.keys(), ...leftOut])
   return { errors: [...errors, ...found.errors], warnings: found.warnings, texts }
 }
 
@@ -161,20 +171,20 @@ async function checkContents(
 async function* findStrings(
   tree: SourceTree,
   files: readonly string[],
-  { isCertain, signal }: CheckOptions & { readonly isCertain: boolean },
-): AsyncGenerator<ModuleText> {
+  { isCertain, signal }: ModuleCheckOptions & { readonly isCertain: boolean },
+): AsyncGenerator<ModuleString> {
   const values = new Map<string, string>()
   for (const file of files) {
-    await pause({ signal })
-    for (const [name, value] of valuesIn(parseOrSkip(tree, file))) {
-      if (!isCertain || value.startsWith(MODULE)) values.set(`${parentOf(file)}/${name}`, value)
+    await yieldToEventLoop({ signal })
+    for (const [name, value] of listLocalAndVarPatterns(parseOrSkip(tree, file))) {
+      if (!isCertain || value.startsWith(PATH_MODULE_MARKER)) values.set(`${getParentPath(file)}/${name}`, value)
     }
   }
   for (const file of files) {
-    await pause({ signal })
+    await yieldToEventLoop({ signal })
     for (const { node, line, isOutput, isText } of walkExpressions(parseOrSkip(tree, file))) {
-      const text = isText ? toPattern(node, (name) => values.get(`${parentOf(file)}/${name}`)) : '*'
-      if (isCertain ? text.includes(MODULE) : text !== '*') yield { file, line, text, isOutput, isCertain }
+      const text = isText ? expressionToPathPattern(node, (name) => values.get(`${getParentPath(file)}/${name}`)) : '*'
+      if (isCertain ? text.includes(PATH_MODULE_MARKER) : text !== '*') yield { file, line, text, isOutput, isCertain }
     }
   }
 }
@@ -197,7 +207,7 @@ function findUnsupportedBlockLines({ attributes, blocks }: HclBody): number[] {
 function* walkExpressions(
   { attributes, blocks }: HclBody,
   owner = '',
-): Generator<{ node: Expression; line: number; isOutput: boolean; isText: boolean }> {
+): Generator<{ node: HclExpression; line: number; isOutput: boolean; isText: boolean }> {
   for (const [name, { value, line }] of attributes) {
     const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(owner))
     const namesNoFile = name === 'description' || name === 'error_message' || (owner === 'module' && name === 'source')
@@ -205,10 +215,12 @@ function* walkExpressions(
     for (const { node, isFragment } of nodes) {
       yield { node, line, isOutput, isText: !namesNoFile && !isFragment }
       if (typeof node !== 'object' || node === null) continue
-      const joins = isKind(node, 'template') || (isKind(node, 'call') && toPattern(node) !== '*')
-      const passesOn = isFragment && (!('kind' in node) || isKind(node, 'list'))
+      const joins =
+        isExpressionKind(node, 'template') || (isExpressionKind(node, 'call') && expressionToPathPattern(node) !== '*')
+      const passesOn = isFragment && (!('kind' in node) || isExpressionKind(node, 'list'))
       for (const [key, inner] of Object.entries(node)) {
-        const isSyntax = typeof inner === 'string' && (/^(?:kind|name|\w+Name)$/.test(key) || isKind(node, 'index'))
+        const isSyntax =
+          typeof inner === 'string' && (/^(?:kind|name|\w+Name)$/.test(key) || isExpressionKind(node, 'index'))
         nodes.push({ node: inner, isFragment: joins || passesOn || isSyntax })
       }
     }

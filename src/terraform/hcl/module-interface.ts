@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { FileFault } from './file-fault.ts'
-import { isOverrideFile, selectFiles } from './file-names.ts'
-import { type Expression, type HclAttribute, isKind } from './hcl-body.ts'
-import { parseText } from './source-tree.ts'
+import { isOverrideFile, selectFilesForClient } from './file-names.ts'
+import { type HclAttribute, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { parseHclOrJson } from './source-tree.ts'
 
 /** In characters. Parsing takes linear time, so this bounds the work for one module. */
 const MAX_TOTAL_LENGTH = 2_000_000
@@ -45,7 +45,7 @@ export interface ModuleInterface {
 export async function readModuleInterface(files: ReadonlyMap<string, string | undefined>): Promise<ModuleInterface> {
   const blocks = { variable: new Map<string, Partial<ModuleInput>>(), output: new Map<string, Partial<ModuleInput>>() }
   const problems = new Set<string>()
-  const names = selectFiles([...files.keys()], 'module', 'tofu')
+  const names = selectFilesForClient([...files.keys()], 'module', 'tofu')
   let length = 0
   for (const name of names.sort((a, b) => Number(isOverrideFile(a)) - Number(isOverrideFile(b)))) {
     const text = files.get(name)
@@ -56,7 +56,7 @@ export async function readModuleInterface(files: ReadonlyMap<string, string | un
     length += text.length
     await nextTurn()
     try {
-      for (const { type, labels, body } of parseText(name, text, SCHEMA).blocks) {
+      for (const { type, labels, body } of parseHclOrJson(name, text, SCHEMA).blocks) {
         const [label] = labels
         if ((type !== 'variable' && type !== 'output') || label === undefined) continue
         const known = blocks[type].get(label)
@@ -108,31 +108,33 @@ function withDefaults(blocks: ReadonlyMap<string, Partial<ModuleInput>>): Module
   }).sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-function toText(expression: Expression): string {
+function toText(expression: HclExpression): string {
   return typeof expression === 'string' ? expression : format(expression)
 }
 
 /** Types and defaults are constant, so other expressions are rare, and are shown as an ellipsis. */
-function format(expression: Expression, depth = 0): string {
+function format(expression: HclExpression, depth = 0): string {
   if (typeof expression !== 'object' || expression === null) return JSON.stringify(expression)
   if (depth > MAX_DEPTH) return '…'
-  const inner = (each: Expression): string => format(each, depth + 1)
+  const inner = (each: HclExpression): string => format(each, depth + 1)
   const some = <T>(items: readonly T[]): T[] => items.slice(0, MAX_TEXT_LENGTH)
-  if (isKind(expression, 'name')) return expression.name
-  if (isKind(expression, 'call')) return truncate(`${expression.name}(${some(expression.args).map(inner).join(', ')})`)
-  if (isKind(expression, 'list')) {
+  if (isExpressionKind(expression, 'name')) return expression.name
+  if (isExpressionKind(expression, 'call'))
+    return truncate(`${expression.name}(${some(expression.args).map(inner).join(', ')})`)
+  if (isExpressionKind(expression, 'list')) {
     const items = some(expression.items).map(({ value }) => inner(value))
     return enclose(`[${items.join(', ')}]`, ['[', ...items.map((item) => `${item},`), ']'])
   }
-  if (isKind(expression, 'object')) {
-    const keyOf = (key: Expression) => (typeof key === 'string' && /^[A-Za-z_][\w-]*$/.test(key) ? key : inner(key))
+  if (isExpressionKind(expression, 'object')) {
+    const keyOf = (key: HclExpression) => (typeof key === 'string' && /^[A-Za-z_][\w-]*$/.test(key) ? key : inner(key))
     const entries = some(expression.entries).map(({ key, value }) => `${keyOf(key)} = ${inner(value)}`)
     return entries.length === 0 ? '{}' : enclose(`{ ${entries.join(', ')} }`, ['{', ...entries, '}'])
   }
-  if (!isKind(expression, 'operation')) return '…'
+  if (!isExpressionKind(expression, 'operation')) return '…'
   const { operator, left, right } = expression
   if (operator === '-' && left === 0) return `-${inner(right)}`
-  const operand = (each: Expression): string => (isKind(each, 'operation') ? `(${inner(each)})` : inner(each))
+  const operand = (each: HclExpression): string =>
+    isExpressionKind(each, 'operation') ? `(${inner(each)})` : inner(each)
   return operator === '!' ? '…' : truncate(`${operand(left)} ${operator} ${operand(right)}`)
 }
 

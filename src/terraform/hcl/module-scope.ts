@@ -1,42 +1,50 @@
 import { posix } from 'node:path'
 import type { ModuleConfiguration } from './configuration.ts'
-import { EMPTY_SCOPE, evaluate, lazyObject, type Scope } from './evaluation.ts'
-import type { Functions } from './functions.ts'
-import type { Directory } from './source-tree.ts'
-import { asBoolean, asString, EvaluationError, lazy, NotConstant, objectOf, type Value } from './value.ts'
-import { VariableType } from './variable-types.ts'
+import { createLazyHclObject, EMPTY_EVALUATION_SCOPE, type EvaluationScope, evaluateExpression } from './evaluation.ts'
+import type { HclFunctionTable } from './functions.ts'
+import type { SourceDirectory } from './source-tree.ts'
+import {
+  asHclBoolean,
+  asHclString,
+  createHclObject,
+  EvaluationError,
+  type HclValue,
+  lazyValue,
+  NotConstant,
+} from './value.ts'
+import { VariableTypeConstraint } from './variable-types.ts'
 
 /** The value that the caller gives a variable; undefined if it gives none. @throws NotConstant */
-export type Inputs = (name: string) => Value | undefined
+export type InputVariableLookup = (name: string) => HclValue | undefined
 
 /** Like `InputVariableLookup`. A root module also gets values as text, which is parsed by the variable's type. */
-export type TypedInputs = (name: string, type: VariableType) => Value | undefined
+export type TypedVariableLookup = (name: string, type: VariableTypeConstraint) => HclValue | undefined
 
 /** What the expressions of a module can refer to during `init`. `root` is the directory that the client runs in. */
-export function moduleScope(
+export function createModuleScope(
   { locals, variables }: ModuleConfiguration,
-  { directory, root, inputs }: { directory: Directory; root: string; inputs: TypedInputs },
-): Scope {
+  { directory, root, inputs }: { directory: SourceDirectory; root: string; inputs: TypedVariableLookup },
+): EvaluationScope {
   const { tree, path } = directory
-  const variable = (name: string): Value => {
+  const variable = (name: string): HclValue => {
     const { default: fallback, type: written, nullable = true } = variables.get(name) ?? {}
-    const type = new VariableType(name, written)
+    const type = new VariableTypeConstraint(name, written)
     const given = inputs(name, type)
-    if (given !== undefined && (given !== null || asBoolean(evaluate(nullable, EMPTY_SCOPE))))
+    if (given !== undefined && (given !== null || asHclBoolean(evaluateExpression(nullable, EMPTY_EVALUATION_SCOPE))))
       return type.convert(given)
     if (fallback === undefined)
       throw new NotConstant(
         `var.${name} has no default, and neither a file nor TF_VAR_${name} sets it`,
         `Pass --env TF_VAR_${name}=VALUE.`,
       )
-    return type.convert(evaluate(fallback, EMPTY_SCOPE))
+    return type.convert(evaluateExpression(fallback, EMPTY_EVALUATION_SCOPE))
   }
-  const scope: Scope = {
-    names: objectOf({
-      local: lazy(() => lazyObject(locals, () => scope)),
-      var: lazy(() => new Variables(variable)),
+  const scope: EvaluationScope = {
+    names: createHclObject({
+      local: lazyValue(() => createLazyHclObject(locals, () => scope)),
+      var: lazyValue(() => new Variables(variable)),
       path: () =>
-        objectOf({
+        createHclObject({
           module: () => posix.relative(tree.absolute(root), tree.absolute(path)) || '.',
           root: () => '.',
           cwd: () => {
@@ -44,14 +52,14 @@ export function moduleScope(
           },
         }),
     }),
-    functions: fileFunctions({ tree, path: root }),
+    functions: createHclFileFunctions({ tree, path: root }),
   }
   return scope
 }
 
 /** `file` and `fileexists`, with paths relative to a directory. */
-export function fileFunctions({ tree, path: directory }: Directory): Functions {
-  const resolve = (path: Value | undefined) => tree.resolve(directory, asString(path))
+export function createHclFileFunctions({ tree, path: directory }: SourceDirectory): HclFunctionTable {
+  const resolve = (path: HclValue | undefined) => tree.resolve(directory, asHclString(path))
   return {
     file(path) {
       const text = tree.files.read(resolve(path))
@@ -68,16 +76,16 @@ export function fileFunctions({ tree, path: directory }: Directory): Functions {
 }
 
 /** `var`. Undeclared variables are allowed, because the declaration may be in a file that could not be read. */
-class Variables extends Map<string, () => Value> {
-  readonly #find: (name: string) => Value
+class Variables extends Map<string, () => HclValue> {
+  readonly #find: (name: string) => HclValue
 
-  constructor(find: (name: string) => Value) {
+  constructor(find: (name: string) => HclValue) {
     super()
     this.#find = find
   }
 
-  override get(name: string): () => Value {
-    const member = super.get(name) ?? lazy(() => this.#find(name))
+  override get(name: string): () => HclValue {
+    const member = super.get(name) ?? lazyValue(() => this.#find(name))
     this.set(name, member)
     return member
   }

@@ -1,21 +1,21 @@
-import type { Client } from '../protocol/client-configuration.ts'
+import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
-import { evaluate, type Scope } from './evaluation.ts'
+import { type EvaluationScope, evaluateExpression } from './evaluation.ts'
 import { FileFault } from './file-fault.ts'
-import type { HclItem } from './hcl-body.ts'
+import type { ExpressionWithLine } from './hcl-body.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
-import { type Directory, UnreadableFile } from './source-tree.ts'
-import { asString, attempt, EvaluationError, NotConstant } from './value.ts'
+import { type SourceDirectory, UnreadableFile } from './source-tree.ts'
+import { asHclString, EvaluationError, NotConstant, tryEvaluate } from './value.ts'
 
 /** Lines count from 1. */
-export interface Place {
+export interface FileAndLine {
   readonly file: string
   readonly line: number
 }
 
 /** Where a provider or module is required. If it is `optional`, a failed fetch does not fail the job. */
-export interface Origin extends Place {
+export interface RequirementLocation extends FileAndLine {
   readonly optional: boolean
   /** Only the state or another setup could need the item, so it may be missing from its registry. */
   readonly isUnused?: boolean
@@ -27,11 +27,11 @@ export interface Origin extends Place {
  * Why something may be missing. Clients reject `syntax` and `invalid` too. `unknown` is valid, but cannot be worked out
  * from the files. `missing` is a called directory that does not exist.
  */
-export type ProblemKind = 'syntax' | 'invalid' | 'unknown' | 'missing'
+export type ScanProblemKind = 'syntax' | 'invalid' | 'unknown' | 'missing'
 
 /** A part of a configuration that the scan could not follow. */
-export interface Problem extends Place {
-  readonly kind: ProblemKind
+export interface ScanProblem extends FileAndLine {
+  readonly kind: ScanProblemKind
   readonly reason: string
   /** Replaces the usual remedy for its kind. */
   readonly remedy?: string | undefined
@@ -42,24 +42,24 @@ export interface Problem extends Place {
 }
 
 /** A call of a module that must be fetched before its own requirements can be read. */
-export interface RemoteCall extends Origin {
+export interface RemoteModuleCall extends RequirementLocation {
   /** As in a module block, evaluated. */
   readonly source: string
   readonly version: string | undefined
   /** The dotted path of module blocks that lead here, as in `modules.json`. Set only if the scan has a `key`. */
   readonly key?: string
   /** Reads the called directory of the fetched package, with the arguments of this call. */
-  follow(directory: Directory, scan: Reading): Promise<void>
+  follow(directory: SourceDirectory, scan: RequirementScan): Promise<void>
 }
 
 /** What `init` installs for some directories, without the requirements of remote modules. */
-export class Needs {
-  readonly providers: (ProviderRequirement & Origin)[] = []
-  readonly locked: (LockedProvider & Origin)[] = []
-  readonly calls: RemoteCall[] = []
+export class InitRequirements {
+  readonly providers: (ProviderRequirement & RequirementLocation)[] = []
+  readonly locked: (LockedProvider & RequirementLocation)[] = []
+  readonly calls: RemoteModuleCall[] = []
   /** Other runs of `init`, which choose their own provider versions. They share the fields below with this run. */
-  readonly separate: Needs[] = []
-  readonly problems: (Problem & Origin)[] = []
+  readonly separate: InitRequirements[] = []
+  readonly problems: (ScanProblem & RequirementLocation)[] = []
   /** Local directories that were read as modules or as shared configuration, and so are not roots. */
   readonly called = new Set<string>()
   /** Directories that are evidently roots, even if they are called: they have a backend or tests. */
@@ -67,16 +67,16 @@ export class Needs {
   /** Directories whose `terragrunt.hcl` is included by a unit below them. */
   readonly parents = new Set<string>()
   /** The clients that the files were evidently written for. */
-  readonly clients = new Set<Client>()
+  readonly clients = new Set<TerraformOrTofu>()
 }
 
 /** The state of scanning one root configuration for one client. */
-export interface Reading {
-  readonly client: Client
+export interface RequirementScan {
+  readonly client: TerraformOrTofu
   /** The registry of Terragrunt's `tfr:///` addresses. */
   readonly defaultOrigin: Hostname
   /** Collects the results. */
-  readonly needs: Needs
+  readonly needs: InitRequirements
   /** True below an optional call. */
   readonly optional: boolean
   /** As in `RequirementLocation`, for everything that this root needs. */
@@ -88,12 +88,14 @@ export interface Reading {
   readonly signal?: AbortSignal | undefined
 }
 
-export function startReading(options: Pick<Reading, 'client' | 'defaultOrigin'> & Partial<Reading>): Reading {
-  return { optional: false, ...options, needs: new Needs(), visits: { count: 0 } }
+export function startRequirementScan(
+  options: Pick<RequirementScan, 'client' | 'defaultOrigin'> & Partial<RequirementScan>,
+): RequirementScan {
+  return { optional: false, ...options, needs: new InitRequirements(), visits: { count: 0 } }
 }
 
 /** Continues a scan for another run of `init`, such as that of one unit of a stack. */
-export function readSeparately(scan: Reading): Reading {
+export function forkRequirementScan(scan: RequirementScan): RequirementScan {
   const needs = { ...scan.needs, providers: [], locked: [], calls: [], separate: [] }
   scan.needs.separate.push(needs)
   return { ...scan, needs }
@@ -103,7 +105,7 @@ const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init thr
 const MAX_VISITS = 20_000
 
 /** Counts a call. False if the root has made too many, which is reported once. */
-export function mayVisit({ visits, needs }: Reading, location: Origin): boolean {
+export function countCallWithinLimit({ visits, needs }: RequirementScan, location: RequirementLocation): boolean {
   visits.count += 1
   if (visits.count === MAX_VISITS + 1) {
     needs.problems.push({ ...location, kind: 'unknown', reason: `its root leads to more than ${MAX_VISITS} calls` })
@@ -112,13 +114,17 @@ export function mayVisit({ visits, needs }: Reading, location: Origin): boolean 
 }
 
 /** The location for a line of the file at `path`. */
-export function originAt({ tree, path }: Directory, line: number, scan: Reading): Origin {
+export function locateRequirement(
+  { tree, path }: SourceDirectory,
+  line: number,
+  scan: RequirementScan,
+): RequirementLocation {
   const optional = scan.optional || tree.files.isOptional?.(path) === true
   return { file: tree.describe(path), line, optional, ...(scan.isExtra && { isExtra: true }) }
 }
 
 /** @throws `error` if it is not a `FileFault` */
-export function problemOf(error: unknown, file: string): Problem {
+export function fileFaultToProblem(error: unknown, file: string): ScanProblem {
   if (!(error instanceof FileFault)) throw error
   return {
     file,
@@ -129,31 +135,43 @@ export function problemOf(error: unknown, file: string): Problem {
 }
 
 /** Calls `parse` for a file. If the file is invalid, reports that and returns undefined. */
-export function orReport<T>(file: Directory, scan: Reading, parse: () => T): T | undefined {
+export function parseOrReport<T>(file: SourceDirectory, scan: RequirementScan, parse: () => T): T | undefined {
   try {
     return parse()
   } catch (error) {
-    const location = originAt(file, 1, scan)
-    scan.needs.problems.push({ ...location, ...problemOf(error, location.file) })
+    const location = locateRequirement(file, 1, scan)
+    scan.needs.problems.push({ ...location, ...fileFaultToProblem(error, location.file) })
     return undefined
   }
 }
 
 /** Evaluates an argument that is a string. Undefined if it is not set, or null. @throws NotConstant */
-export function evaluateString(item: HclItem | undefined, scope: Scope): string | undefined {
-  const value = item === undefined ? null : evaluate(item.value, scope)
-  return value === null ? undefined : asString(value).trim()
+export function evaluateStringArgument(
+  item: ExpressionWithLine | undefined,
+  scope: EvaluationScope,
+): string | undefined {
+  const value = item === undefined ? null : evaluateExpression(item.value, scope)
+  return value === null ? undefined : asHclString(value).trim()
 }
 
 /** Calls `compute`. If its value is not constant, reports a problem about `what` and returns undefined. */
-export function orUnknown<T>(what: string, location: Origin, { needs }: Reading, compute: () => T): T | undefined {
-  const result = attempt(compute)
+export function evaluateOrReport<T>(
+  what: string,
+  location: RequirementLocation,
+  { needs }: RequirementScan,
+  compute: () => T,
+): T | undefined {
+  const result = tryEvaluate(compute)
   if (!(result instanceof NotConstant)) return result
-  needs.problems.push(unknownProblem(what, location, result))
+  needs.problems.push(createUnknownValueProblem(what, location, result))
   return undefined
 }
 
-export function unknownProblem(what: string, location: Origin, cause: NotConstant): Problem & Origin {
+export function createUnknownValueProblem(
+  what: string,
+  location: RequirementLocation,
+  cause: NotConstant,
+): ScanProblem & RequirementLocation {
   const remedy = cause.remedy ?? (cause instanceof EvaluationError ? CHECK_EXPRESSION : undefined)
   return { ...location, kind: 'unknown', reason: `${what} cannot be evaluated: ${cause.message}`, remedy }
 }

@@ -1,10 +1,10 @@
-import { unlessInvalid } from '../../base/errors.ts'
+import { parseOrUndefined } from '../../base/errors.ts'
 import { displayHostname, type Hostname, parseHostname } from '../protocol/hostname.ts'
 import { parseProviderAddress } from '../protocol/provider-address.ts'
 import type { InstallationMethod } from './client-settings.ts'
 
 /** An item of `include` or `exclude`; `*` stands for any name. */
-export interface ProviderPattern {
+export interface InstallationPattern {
   /** A host in the form of `parseHostname`, or `*`. */
   readonly hostname: string
   readonly namespace: string
@@ -15,7 +15,7 @@ export interface ProviderPattern {
  * Parses `NAMESPACE/TYPE` or `HOST/NAMESPACE/TYPE` as clients do. Only `*` may follow a `*`. `registry` is the default
  * host. Returns the reason if clients reject the pattern.
  */
-export function parsePattern(text: string, registry: string): ProviderPattern | string {
+export function parseInstallationPattern(text: string, registry: string): InstallationPattern | string {
   const [type = '', namespace = '', host = registry, ...rest] = text.split('/').reverse()
   if (namespace === '' || rest.length > 0) return 'it has neither the form HOST/NAMESPACE/TYPE nor NAMESPACE/TYPE'
   const hostname = host === '*' ? host : readHost(host)
@@ -31,20 +31,20 @@ export function parsePattern(text: string, registry: string): ProviderPattern | 
 /** Clients also accept IP addresses, and a dot at the end. */
 function readHost(text: string): string | undefined {
   const isAccepted = /^(?:[a-z\d-]+\.)+(?:[a-z\d-]*)(?::\d+)?$/i.test(text)
-  return unlessInvalid(() => parseHostname(text)) ?? (isAccepted ? text.toLowerCase() : undefined)
+  return parseOrUndefined(() => parseHostname(text)) ?? (isAccepted ? text.toLowerCase() : undefined)
 }
 
 /** Unlike registries, clients reject underscores. */
 function readNames({ namespace, type }: { namespace: string; type: string }) {
   const name = (text: string) => (text === '*' ? 'any' : text)
   const parts = { hostname: 'any.example', namespace: name(namespace), type: name(type) }
-  return `${namespace}${type}`.includes('_') ? undefined : unlessInvalid(() => parseProviderAddress(parts))
+  return `${namespace}${type}`.includes('_') ? undefined : parseOrUndefined(() => parseProviderAddress(parts))
 }
 
 /** Decides which installation methods a client uses for a provider. */
-export class SourceRules {
+export class InstallationMethodMatcher {
   readonly #registry: string
-  readonly #parsed = new Map<string, ProviderPattern | string>()
+  readonly #parsed = new Map<string, InstallationPattern | string>()
 
   /** `registry` is the default host of patterns. */
   constructor(registry: string) {
@@ -52,7 +52,7 @@ export class SourceRules {
   }
 
   /** Returns one provider of `hostname` for each case that the patterns of these methods distinguish. */
-  sampleProviders(hostname: string, methods: readonly InstallationMethod[]): ProviderPattern[] {
+  sampleProviders(hostname: string, methods: readonly InstallationMethod[]): InstallationPattern[] {
     const patterns = methods.flatMap(({ include, exclude }) => this.#parse([...include, ...exclude]))
     const names = patterns.flatMap(({ namespace, type }) => [`${namespace}/${type}`, `${namespace}/*`])
     return [...new Set([...names, '*/*'])].map((name) => {
@@ -62,14 +62,14 @@ export class SourceRules {
   }
 
   /** Whether the client looks for the provider in this source. `*` in `provider` is a name that no pattern mentions. */
-  matches({ include, exclude }: InstallationMethod, provider: ProviderPattern): boolean {
+  matches({ include, exclude }: InstallationMethod, provider: InstallationPattern): boolean {
     const isNamed = (texts: InstallationMethod['include']) => this.#parse(texts).some((each) => covers(each, provider))
     return !isNamed(exclude) && (include.length === 0 || isNamed(include))
   }
 
-  #parse(texts: InstallationMethod['include']): ProviderPattern[] {
+  #parse(texts: InstallationMethod['include']): InstallationPattern[] {
     return texts.flatMap(({ text }) => {
-      const pattern = this.#parsed.get(text) ?? parsePattern(text, this.#registry)
+      const pattern = this.#parsed.get(text) ?? parseInstallationPattern(text, this.#registry)
       this.#parsed.set(text, pattern)
       return typeof pattern === 'string' ? [] : [pattern]
     })
@@ -77,16 +77,16 @@ export class SourceRules {
 }
 
 /** Leaves out patterns that another one includes. */
-export function withoutCovered(patterns: readonly ProviderPattern[]): ProviderPattern[] {
+export function removeRedundantPatterns(patterns: readonly InstallationPattern[]): InstallationPattern[] {
   return patterns.filter((pattern) => !patterns.some((other) => other !== pattern && covers(other, pattern)))
 }
 
 /** Formats a pattern for a CLI configuration. */
-export function formatPattern({ hostname, namespace, type }: ProviderPattern): string {
+export function formatInstallationPattern({ hostname, namespace, type }: InstallationPattern): string {
   return `${displayHostname(hostname as Hostname)}/${namespace}/${type}`
 }
 
-function covers(pattern: ProviderPattern, provider: ProviderPattern): boolean {
+function covers(pattern: InstallationPattern, provider: InstallationPattern): boolean {
   return (['hostname', 'namespace', 'type'] as const).every(
     (part) => pattern[part] === '*' || pattern[part] === provider[part],
   )

@@ -1,5 +1,5 @@
 import { formatProviderAddress, type ProviderAddress } from '../protocol/provider-address.ts'
-import { isBuiltin } from './provider-source.ts'
+import { isBuiltinProvider } from './provider-source.ts'
 
 /** A provider that a module declares or uses. */
 export interface ProviderRequirement {
@@ -12,11 +12,11 @@ export interface ProviderRequirement {
 }
 
 /** Merges requirements and their version constraints by provider address, regardless of local names. */
-export class ProviderRequirements {
+export class ProviderRequirementSet {
   readonly #found = new Map<string, { requirement: ProviderRequirement; constraints: Set<string> }>()
 
   add(source: ProviderAddress, constraint: string | undefined, { file, line }: { file: string; line: number }): void {
-    if (isBuiltin(source)) return
+    if (isBuiltinProvider(source)) return
     const key = formatProviderAddress(source)
     const found = this.#found.get(key) ?? {
       requirement: { source, constraint: undefined, file, line },

@@ -1,5 +1,5 @@
-import { inputError, type MirrorError } from '../../base/errors.ts'
-import { CLIENTS } from '../protocol/client-configuration.ts'
+import { createInvalidInputError, type MirrorError } from '../../base/errors.ts'
+import { TERRAFORM_CLIS } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddress } from '../protocol/provider-address.ts'
 
@@ -11,7 +11,10 @@ const MAX_LENGTH = 600
  * case.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function parseProviderSource(text: string, registry: Hostname = CLIENTS.terraform.registry): ProviderAddress {
+export function parseProviderSource(
+  text: string,
+  registry: Hostname = TERRAFORM_CLIS.terraform.registry,
+): ProviderAddress {
   if (text.length > MAX_LENGTH) throw invalid(text, `it is longer than ${MAX_LENGTH} characters`)
   const [type, namespace = DEFAULT_NAMESPACE, hostname = registry, ...rest] = text.split('/').reverse()
   if (rest.length > 0 || type === undefined || text === '') {
@@ -26,10 +29,10 @@ export function parseProviderSource(text: string, registry: Hostname = CLIENTS.t
 }
 
 /** True for a provider that is built into the client: no registry has it. */
-export function isBuiltin({ hostname, namespace }: ProviderAddress): boolean {
+export function isBuiltinProvider({ hostname, namespace }: ProviderAddress): boolean {
   return hostname === 'terraform.io' && namespace === 'builtin'
 }
 
 function invalid(text: string, reason: string): MirrorError {
-  return inputError('INVALID_ADDRESS', 'a provider address', text, reason)
+  return createInvalidInputError('INVALID_ADDRESS', 'a provider address', text, reason)
 }

@@ -1,10 +1,10 @@
 import { createRequire } from 'node:module'
 import type { Matcher, RE2JS } from 're2js'
-import { spend } from './evaluation-budget.ts'
-import { EvaluationError, fromJson, lazy, NotConstant, type Value } from './value.ts'
+import { spendEvaluationSteps } from './evaluation-budget.ts'
+import { EvaluationError, type HclValue, jsonToHclValue, lazyValue, NotConstant } from './value.ts'
 
 /** Evaluation is synchronous, so it cannot wait for `import()`. */
-const engine = lazy((): typeof import('./regex-engine.ts') =>
+const engine = lazyValue((): typeof import('./regex-engine.ts') =>
   createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './regex-engine.ts' : './regex-engine.js'),
 )
 
@@ -28,12 +28,12 @@ const REFERENCE = /\$(\$|[\p{L}\p{Nd}_]+|\{[\p{L}\p{Nd}_]+\})/u
  * Yields each match as `regex()` returns it: a string, a list of unnamed groups, or an object of named groups.
  * @throws NotConstant
  */
-export function* findMatches(pattern: string, text: string): Generator<Value, undefined> {
+export function* findRegexMatches(pattern: string, text: string): Generator<HclValue, undefined> {
   const regex = compile(pattern)
   const [groups, named] = [regex.groupCount(), Object.keys(regex.namedGroups()).length]
   if (named > 0 && named < groups) throw new EvaluationError('a regular expression mixes named and unnamed groups')
   for (const match of search(regex, text)) {
-    if (named > 0) yield fromJson(match.getNamedGroups())
+    if (named > 0) yield jsonToHclValue(match.getNamedGroups())
     else if (groups > 0) yield Array.from({ length: groups }, (_, index) => match.group(index + 1))
     else yield match.group()
   }
@@ -43,14 +43,14 @@ export function* findMatches(pattern: string, text: string): Generator<Value, un
  * The result of Go's `ReplaceAllString`, in chunks, because it may be too large to join.
  * @throws NotConstant
  */
-export function replaceMatches(pattern: string, text: string, replacement: string): string[] {
+export function replaceRegexMatches(pattern: string, text: string, replacement: string): string[] {
   const regex = compile(pattern)
-  spend(replacement.length / 8)
+  spendEvaluationSteps(replacement.length / 8)
   const parts = replacement.split(REFERENCE)
   const chunks: string[] = []
   let end = 0
   for (const match of search(regex, text)) {
-    spend(parts.length + replacement.length / 64)
+    spendEvaluationSteps(parts.length + replacement.length / 64)
     chunks.push(text.slice(end, match.start()))
     for (const [index, part] of parts.entries()) chunks.push(index % 2 === 0 ? part : expand(part, match))
     end = match.end()
@@ -71,7 +71,7 @@ function* search(regex: RE2JS, text: string): Generator<Matcher> {
   const stepsPerCharacter = (regex.programSize() * (1 + regex.groupCount() / 8)) / INSTRUCTIONS_PER_STEP
   for (let end = -1; ; end = matcher.end()) {
     // A search cannot be interrupted, and may read the rest of the text even if its match is short.
-    spend(1 + regex.groupCount() + stepsPerCharacter * (text.length - end))
+    spendEvaluationSteps(1 + regex.groupCount() + stepsPerCharacter * (text.length - end))
     if (!matcher.find()) return
     if (matcher.end() > end) yield matcher
   }
@@ -80,7 +80,7 @@ function* search(regex: RE2JS, text: string): Generator<Matcher> {
 function compile(pattern: string): RE2JS {
   if (pattern.length > MAX_PATTERN_LENGTH)
     throw new NotConstant(`a regular expression is longer than ${MAX_PATTERN_LENGTH} characters`)
-  spend(stepsToCompile(pattern))
+  spendEvaluationSteps(stepsToCompile(pattern))
   const { RE2JS, RE2JSSyntaxException } = engine()
   try {
     // The first alternative never matches. It turns off an optimization for `^…$` that takes cubic time to prepare.

@@ -2,15 +2,15 @@ import { posix } from 'node:path'
 import { FileFault } from './file-fault.ts'
 import type { HclBody } from './hcl-body.ts'
 import { parseHcl } from './hcl-syntax.ts'
-import { type JsonSchema, parseHclJson } from './json-syntax.ts'
-import { keptSyntax } from './kept-syntax.ts'
-import type { ObjectValue } from './value.ts'
+import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
+import { retainedSyntaxListener } from './kept-syntax.ts'
+import type { HclObjectValue } from './value.ts'
 
 /**
  * The files of a checkout or module package, as a plain object. Paths are normalized and relative to the top directory,
  * whose path is empty. In a checkout they may begin with `../`.
  */
-export interface SourceFiles {
+export interface SourceFileSystem {
   /** The names of the configuration files in a directory; undefined if there is no such directory. */
   list(directory: string): Promise<readonly string[] | undefined>
   /** Undefined if the file is missing or unreadable. A package can only read from directories that were listed. */
@@ -18,7 +18,7 @@ export interface SourceFiles {
   /** The syntax of a file that has no text of its own, because it is generated. @throws FileFault */
   syntax?(path: string): HclBody | undefined
   /** The values of a variable file, for implementations that track which values are used. */
-  variables?(path: string): ObjectValue | undefined
+  variables?(path: string): HclObjectValue | undefined
   /** Whether a file or directory exists, if known. Absent for packages, which know only their configuration files. */
   exists?(path: string): boolean | undefined
   /** The directory that a symbolic link leads to; else `directory` itself. */
@@ -42,7 +42,7 @@ export interface CheckoutLocation {
   readonly workTree?: string | undefined
 }
 
-export interface Directory {
+export interface SourceDirectory {
   readonly tree: SourceTree
   readonly path: string
 }
@@ -52,11 +52,11 @@ const MAX_RETAINED_NODES = 1_500_000
 
 /** Source files, and what was parsed from them. */
 export class SourceTree {
-  readonly files: SourceFiles
+  readonly files: SourceFileSystem
   readonly #parsed = new Map<string, unknown>()
   #retainedNodes = 0
 
-  constructor(files: SourceFiles) {
+  constructor(files: SourceFileSystem) {
     this.files = files
   }
 
@@ -71,18 +71,18 @@ export class SourceTree {
     const nodes = this.#retainedNodes + countNodes(syntax)
     if (nodes > MAX_RETAINED_NODES)
       throw new UnreadableFile('too many expressions to keep in memory with those of the other files')
-    keptSyntax.getStore()?.(nodes - this.#retainedNodes)
+    retainedSyntaxListener.getStore()?.(nodes - this.#retainedNodes)
     this.#retainedNodes = nodes
     return syntax
   }
 
   /** Parses a file in the syntax that its name implies. @throws FileFault */
-  parse(path: string, schema: JsonSchema): HclBody {
+  parse(path: string, schema: HclJsonBlockSchema): HclBody {
     const syntax = this.files.syntax?.(path)
     if (syntax !== undefined) return syntax
     const text = this.files.read(path)
     if (text === undefined) throw new UnreadableFile('the file is missing, or larger than 1 MB')
-    return parseText(path, text, schema)
+    return parseHclOrJson(path, text, schema)
   }
 
   describe(path: string): string {
@@ -95,14 +95,14 @@ export class SourceTree {
 
   /** The path in this tree of `path`, which is absolute or relative to `directory`. */
   resolve(directory: string, path: string): string {
-    return posix.isAbsolute(path) ? posix.relative(this.absolute(''), path) : joinPath(directory, path)
+    return posix.isAbsolute(path) ? posix.relative(this.absolute(''), path) : joinSourcePath(directory, path)
   }
 
   /** This tree, with the files of another directory copied to `at`. */
-  mount(at: string, source: Directory): SourceTree {
-    const route = (path: string): Directory =>
+  mount(at: string, source: SourceDirectory): SourceTree {
+    const route = (path: string): SourceDirectory =>
       `${path}/`.startsWith(`${at}/`)
-        ? { tree: source.tree, path: joinPath(source.path, `.${path.slice(at.length)}`) }
+        ? { tree: source.tree, path: joinSourcePath(source.path, `.${path.slice(at.length)}`) }
         : { tree: this, path }
     const routed =
       <T>(use: (tree: SourceTree, path: string) => T) =>
@@ -139,24 +139,24 @@ function countNodes(root: object): number {
 export class UnreadableFile extends FileFault {}
 
 /** Parses a text in the syntax that the name of its file implies. @throws FileFault */
-export function parseText(name: string, text: string, schema: JsonSchema): HclBody {
+export function parseHclOrJson(name: string, text: string, schema: HclJsonBlockSchema): HclBody {
   return name.endsWith('.json') ? parseHclJson(text, schema) : parseHcl(text)
 }
 
 /** Files that are in memory, by path. An undefined text stands for a file that is too large to read. */
-export function filesInMemory(texts: ReadonlyMap<string, string | undefined>): SourceFiles {
-  const byDirectory = Map.groupBy(texts.keys(), parentOf)
+export function createInMemoryFiles(texts: ReadonlyMap<string, string | undefined>): SourceFileSystem {
+  const byDirectory = Map.groupBy(texts.keys(), getParentPath)
   return {
     list: async (directory) => byDirectory.get(directory)?.map((path) => posix.basename(path)),
     read: (path) => texts.get(path),
   }
 }
 
-export function joinPath(directory: string, path: string): string {
+export function joinSourcePath(directory: string, path: string): string {
   const joined = posix.join(directory, path).replace(/\/$/, '')
   return joined === '.' ? '' : joined
 }
 
-export function parentOf(path: string): string {
-  return joinPath(path, '..')
+export function getParentPath(path: string): string {
+  return joinSourcePath(path, '..')
 }

@@ -1,15 +1,17 @@
 import { FileFault } from './file-fault.ts'
-import type { Expression, ForExpression } from './hcl-body.ts'
+import type { ForExpression, HclExpression } from './hcl-body.ts'
 import type { HclCursor } from './hcl-cursor.ts'
 
 /** Passed in, because templates and expressions contain each other. */
 export interface ExpressionGrammar {
-  readExpression(cursor: HclCursor): Expression
+  readExpression(cursor: HclCursor): HclExpression
   readLoopHead(cursor: HclCursor): Omit<ForExpression, 'value'>
 }
 
 /** What ends a template: a quote, the marker line of a heredoc, or the end of the text. */
-export type TemplateEnd = { readonly end: 'quote' | 'text' } | { readonly end: 'marker'; readonly marker: string }
+export type TemplateTerminator =
+  | { readonly end: 'quote' | 'text' }
+  | { readonly end: 'marker'; readonly marker: string }
 
 const QUOTED_TEXT = /[^"\\$%\n]+/y
 const LINE_TEXT = /[^$%\n]*\n|[^$%\n]+/y
@@ -19,15 +21,15 @@ const ESCAPE = /\\(?:[nrt"\\]|u[\da-fA-F]{4}|U00(?:0[\da-fA-F]|10)[\da-fA-F]{4})
 const ESCAPED: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\' }
 
 /** Reads one string or heredoc. An indented heredoc keeps its indentation, which no source or version depends on. */
-export class TemplateReader {
+export class HclTemplateReader {
   readonly #cursor: HclCursor
   readonly #grammar: ExpressionGrammar
-  readonly #form: TemplateEnd
+  readonly #form: TemplateTerminator
   readonly #line: number
   /** The last sequence ended with `~}`. */
   #trimsNext = false
 
-  constructor(cursor: HclCursor, grammar: ExpressionGrammar, form: TemplateEnd) {
+  constructor(cursor: HclCursor, grammar: ExpressionGrammar, form: TemplateTerminator) {
     this.#cursor = cursor
     this.#grammar = grammar
     this.#form = form
@@ -35,7 +37,7 @@ export class TemplateReader {
   }
 
   /** @throws FileFault */
-  read(): Expression {
+  read(): HclExpression {
     const { parts } = this.#readUntil([''])
     const [only = ''] = parts
     // A lone interpolation keeps the type of its value.
@@ -43,9 +45,9 @@ export class TemplateReader {
   }
 
   /** Reads up to one of the directives `ends`; the empty name stands for the end of the template. */
-  #readUntil(ends: readonly string[]): { parts: Expression[]; end: string } {
+  #readUntil(ends: readonly string[]): { parts: HclExpression[]; end: string } {
     const cursor = this.#cursor
-    const parts: Expression[] = []
+    const parts: HclExpression[] = []
     for (;;) {
       const { text, opener } = this.#readLiteral()
       if (text !== '') parts.push(text)
@@ -66,16 +68,16 @@ export class TemplateReader {
     }
   }
 
-  #readIf(): Expression {
+  #readIf(): HclExpression {
     const test = this.#close(() => this.#grammar.readExpression(this.#cursor))
     const { parts, end } = this.#readUntil(['else', 'endif'])
     const otherwise = end === 'else' ? this.#readUntil(['endif']).parts : []
     return { kind: 'condition', test, yes: { kind: 'template', parts }, no: { kind: 'template', parts: otherwise } }
   }
 
-  #readFor(): Expression {
+  #readFor(): HclExpression {
     const head = this.#close(() => this.#grammar.readLoopHead(this.#cursor))
-    const value: Expression = { kind: 'template', parts: this.#readUntil(['endfor']).parts }
+    const value: HclExpression = { kind: 'template', parts: this.#readUntil(['endfor']).parts }
     return { kind: 'call', name: 'join', args: ['', { ...head, value }], spreads: false }
   }
 

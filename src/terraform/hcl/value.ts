@@ -1,11 +1,11 @@
 /** The result of an expression. */
-export type Value = string | number | boolean | null | readonly Value[] | ObjectValue
+export type HclValue = string | number | boolean | null | readonly HclValue[] | HclObjectValue
 
 /** Members are evaluated on first use, so an unknown member does not make the others unknown. */
-export type ObjectValue = ReadonlyMap<string, () => Value>
+export type HclObjectValue = ReadonlyMap<string, () => HclValue>
 
 /** The lists that stand for sets. In a `for` expression, each of their elements is its own key. */
-export const SETS = new WeakSet<readonly Value[]>()
+export const HCL_SET_VALUES = new WeakSet<readonly HclValue[]>()
 
 /** An expression has no constant value. The message says why, and never contains a value: it may be a secret. */
 export class NotConstant extends Error {
@@ -22,7 +22,7 @@ export class NotConstant extends Error {
 export class EvaluationError extends NotConstant {}
 
 /** Computes a value once, on first use. The returned function throws `NotConstant` if the value depends on itself. */
-export function lazy<T>(compute: () => T): () => T {
+export function lazyValue<T>(compute: () => T): () => T {
   let known: { readonly value: T } | undefined
   let isRunning = false
   return () => {
@@ -39,7 +39,7 @@ export function lazy<T>(compute: () => T): () => T {
 }
 
 /** The result of `compute`, or the reason why it has none. */
-export function attempt<T>(compute: () => T): T | NotConstant {
+export function tryEvaluate<T>(compute: () => T): T | NotConstant {
   try {
     return compute()
   } catch (error) {
@@ -48,55 +48,55 @@ export function attempt<T>(compute: () => T): T | NotConstant {
   }
 }
 
-export function objectOf(members: Readonly<Record<string, () => Value>>): ObjectValue {
+export function createHclObject(members: Readonly<Record<string, () => HclValue>>): HclObjectValue {
   return new Map(Object.entries(members))
 }
 
 /** Converts parsed JSON or YAML. */
-export function fromJson(data: unknown): Value {
-  if (Array.isArray(data)) return data.map(fromJson)
-  if (typeof data !== 'object' || data === null) return (data ?? null) as Value
-  return new Map(Object.entries(data).map(([name, member]) => [name, () => fromJson(member)]))
+export function jsonToHclValue(data: unknown): HclValue {
+  if (Array.isArray(data)) return data.map(jsonToHclValue)
+  if (typeof data !== 'object' || data === null) return (data ?? null) as HclValue
+  return new Map(Object.entries(data).map(([name, member]) => [name, () => jsonToHclValue(member)]))
 }
 
 /** The value of a member; null if it is not set. @throws NotConstant */
-export function memberOrNull(object: Value, name: string): Value {
-  return object === null ? null : (asObject(object).get(name)?.() ?? null)
+export function getMemberOrNull(object: HclValue, name: string): HclValue {
+  return object === null ? null : (asHclObject(object).get(name)?.() ?? null)
 }
 
 /** True for an object or a map. */
-export function isObject(value: Value | undefined): value is ObjectValue {
+export function isHclObject(value: HclValue | undefined): value is HclObjectValue {
   return value instanceof Map
 }
 
 /** Numbers and booleans are converted, as clients do. @throws EvaluationError */
-export function asString(value: Value | undefined): string {
+export function asHclString(value: HclValue | undefined): string {
   if (typeof value === 'object' || value === undefined) throw new EvaluationError('a string is required')
   return String(value)
 }
 
 /** @throws EvaluationError */
-export function asNumber(value: Value | undefined): number {
+export function asHclNumber(value: HclValue | undefined): number {
   const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value
   if (typeof number !== 'number' || Number.isNaN(number)) throw new EvaluationError('a number is required')
   return number
 }
 
 /** @throws EvaluationError */
-export function asBoolean(value: Value | undefined): boolean {
+export function asHclBoolean(value: HclValue | undefined): boolean {
   if (value === true || value === 'true') return true
   if (value === false || value === 'false') return false
   throw new EvaluationError('a boolean is required')
 }
 
 /** @throws EvaluationError */
-export function asList(value: Value | undefined): readonly Value[] {
+export function asHclList(value: HclValue | undefined): readonly HclValue[] {
   if (!Array.isArray(value)) throw new EvaluationError('a list is required')
   return value
 }
 
 /** @throws EvaluationError */
-export function asObject(value: Value | undefined): ObjectValue {
-  if (!isObject(value)) throw new EvaluationError('an object is required')
+export function asHclObject(value: HclValue | undefined): HclObjectValue {
+  if (!isHclObject(value)) throw new EvaluationError('an object is required')
   return value
 }

@@ -1,7 +1,7 @@
 import { NotConstant } from './value.ts'
 
 /** In the order in which clients put their arguments on the command line. */
-export const ARGUMENT_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
+export const TF_CLI_ARGS_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
 const WORD = /(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+/gs
 const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
 
@@ -9,8 +9,8 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
  * The text that `-var` in `TF_CLI_ARGS` or `TF_CLI_ARGS_init` gives a variable; undefined if there is none.
  * @throws NotConstant if a `-var-file` could override it
  */
-export function findVariableArgument(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
-  const args = listArguments(environment)
+export function findVarInCliArgs(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
+  const args = listInitArgsFromEnv(environment)
   for (const [index, word] of [...args.entries()].reverse()) {
     const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
     if (option === 'var-file')
@@ -21,13 +21,13 @@ export function findVariableArgument(name: string, environment?: ReadonlyMap<str
 }
 
 /** True for the argument with which `init` ignores the versions in the lock file. */
-export function isUpgrade(argument: unknown): boolean {
+export function isUpgradeFlag(argument: unknown): boolean {
   return typeof argument === 'string' && /^--?upgrade(?:=true)?$/.test(argument)
 }
 
 /** The arguments that `init` gets from its environment. */
-export function listArguments(environment?: ReadonlyMap<string, string>): string[] {
-  return ARGUMENT_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
+export function listInitArgsFromEnv(environment?: ReadonlyMap<string, string>): string[] {
+  return TF_CLI_ARGS_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
 }
 
 /** As a shell does, without any expansion. */

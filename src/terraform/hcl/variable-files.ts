@@ -1,10 +1,10 @@
 import { posix } from 'node:path'
-import { evaluate } from './evaluation.ts'
+import { evaluateExpression } from './evaluation.ts'
 import { FileFault } from './file-fault.ts'
-import { kindOfFile } from './file-names.ts'
-import type { HclItem } from './hcl-body.ts'
-import { type Directory, joinPath } from './source-tree.ts'
-import { isObject, lazy, NotConstant, type Value } from './value.ts'
+import { getTerraformFileKind } from './file-names.ts'
+import type { ExpressionWithLine } from './hcl-body.ts'
+import { joinSourcePath, type SourceDirectory } from './source-tree.ts'
+import { type HclValue, isHclObject, lazyValue, NotConstant } from './value.ts'
 
 /** Stands for a value that was not sent to the mirror. */
 const WITHHELD = 'withheld'
@@ -12,25 +12,25 @@ const WITHHELD = 'withheld'
 const STANDS_FOR = '# stands for: '
 
 /** The values in `terraform.tfvars` and `*.auto.tfvars` of one directory. The files are parsed on first use. */
-export class VariableFiles {
-  readonly #directory: Directory
+export class AutoLoadedTfvars {
+  readonly #directory: SourceDirectory
   readonly #paths: readonly string[]
-  readonly #used = new Map<string, Value>()
+  readonly #used = new Map<string, HclValue>()
   readonly #requested = new Set<string>()
   /** The members of objects in `#used` that were read. */
-  readonly #usedMembers = new WeakSet<() => Value>()
-  #items: ReadonlyMap<string, HclItem> | NotConstant | undefined
+  readonly #usedMembers = new WeakSet<() => HclValue>()
+  #items: ReadonlyMap<string, ExpressionWithLine> | NotConstant | undefined
 
   /** `names` are those of all files in the directory. */
-  static of(directory: Directory, names: readonly string[]): VariableFiles {
-    return directory.tree.memoize(`variables ${directory.path}`, () => new VariableFiles(directory, names))
+  static of(directory: SourceDirectory, names: readonly string[]): AutoLoadedTfvars {
+    return directory.tree.memoize(`variables ${directory.path}`, () => new AutoLoadedTfvars(directory, names))
   }
 
-  private constructor(directory: Directory, names: readonly string[]) {
+  private constructor(directory: SourceDirectory, names: readonly string[]) {
     const isAuto = (name: string) => Number(name.includes('.auto.'))
-    const inOrder = names.filter((name) => kindOfFile(name) === 'variables').sort()
+    const inOrder = names.filter((name) => getTerraformFileKind(name) === 'variables').sort()
     this.#directory = directory
-    this.#paths = inOrder.sort((a, b) => isAuto(a) - isAuto(b)).map((name) => joinPath(directory.path, name))
+    this.#paths = inOrder.sort((a, b) => isAuto(a) - isAuto(b)).map((name) => joinSourcePath(directory.path, name))
   }
 
   /** The variables that the files set. @throws NotConstant */
@@ -49,7 +49,7 @@ export class VariableFiles {
    * Returns undefined if no file sets the variable. `isExcluded` selects files to ignore.
    * @throws NotConstant
    */
-  get(name: string, isExcluded?: (file: string) => boolean): Value | undefined {
+  get(name: string, isExcluded?: (file: string) => boolean): HclValue | undefined {
     this.#requested.add(name)
     const excluded = isExcluded && this.#originalNames().map(isExcluded)
     if (excluded?.every(Boolean)) return undefined
@@ -63,7 +63,7 @@ export class VariableFiles {
       throw new NotConstant(`var.${name} is set in a .tfvars file, and its value was not sent to the mirror`)
     }
     const scope = { names: new Map([[WITHHELD, withheld]]) }
-    if (!this.#used.has(name)) this.#used.set(name, this.#track(evaluate(item.value, scope)))
+    if (!this.#used.has(name)) this.#used.set(name, this.#track(evaluateExpression(item.value, scope)))
     return this.#used.get(name)
   }
 
@@ -90,12 +90,12 @@ export class VariableFiles {
     )
   }
 
-  #track(value: Value): Value {
+  #track(value: HclValue): HclValue {
     if (Array.isArray(value)) return value.map((item) => this.#track(item))
-    if (!isObject(value)) return value
+    if (!isHclObject(value)) return value
     return new Map(
       Array.from(value, ([key, member]) => {
-        const tracked: () => Value = lazy(() => {
+        const tracked: () => HclValue = lazyValue(() => {
           const result = this.#track(member())
           this.#usedMembers.add(tracked)
           return result
@@ -105,10 +105,10 @@ export class VariableFiles {
     )
   }
 
-  #format(value: Value | undefined): string {
+  #format(value: HclValue | undefined): string {
     if (value === undefined) return WITHHELD
     if (Array.isArray(value)) return `[${value.map((item) => this.#format(item)).join(', ')}]`
-    if (!isObject(value)) return JSON.stringify(value).replace(/[$%](?=\{)/g, '$&$&')
+    if (!isHclObject(value)) return JSON.stringify(value).replace(/[$%](?=\{)/g, '$&$&')
     const members = Array.from(
       value,
       ([key, member]) => `${this.#format(key)} = ${this.#usedMembers.has(member) ? this.#format(member()) : WITHHELD}`,
@@ -116,7 +116,7 @@ export class VariableFiles {
     return `{ ${members.join(', ')} }`
   }
 
-  #parse(): ReadonlyMap<string, HclItem> | NotConstant {
+  #parse(): ReadonlyMap<string, ExpressionWithLine> | NotConstant {
     try {
       const { tree } = this.#directory
       this.#items ??= new Map(this.#paths.flatMap((path) => [...tree.retain(tree.parse(path, {}).attributes)]))

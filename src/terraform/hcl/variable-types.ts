@@ -1,40 +1,44 @@
-import { EMPTY_SCOPE, evaluate } from './evaluation.ts'
-import { parseExpression } from './expression-syntax.ts'
+import { EMPTY_EVALUATION_SCOPE, evaluateExpression } from './evaluation.ts'
+import { parseHclExpression } from './expression-syntax.ts'
 import { FileFault } from './file-fault.ts'
-import { type Expression, isKind } from './hcl-body.ts'
+import { type HclExpression, isExpressionKind } from './hcl-body.ts'
 import {
-  asBoolean,
-  asList,
-  asNumber,
-  asObject,
-  asString,
+  asHclBoolean,
+  asHclList,
+  asHclNumber,
+  asHclObject,
+  asHclString,
   EvaluationError,
-  lazy,
+  HCL_SET_VALUES,
+  type HclValue,
+  lazyValue,
   NotConstant,
-  SETS,
-  type Value,
 } from './value.ts'
 
 type Primitive = string | number | boolean
 
-const PRIMITIVES: ReadonlyMap<string, (value: Value) => Primitive> = new Map(
-  Object.entries({ string: asString, number: asNumber, bool: (value: Value) => asBoolean(BITS.get(value) ?? value) }),
+const PRIMITIVES: ReadonlyMap<string, (value: HclValue) => Primitive> = new Map(
+  Object.entries({
+    string: asHclString,
+    number: asHclNumber,
+    bool: (value: HclValue) => asHclBoolean(BITS.get(value) ?? value),
+  }),
 )
-const BITS: ReadonlyMap<Value, boolean> = new Map(Object.entries({ 0: false, 1: true }))
+const BITS: ReadonlyMap<HclValue, boolean> = new Map(Object.entries({ 0: false, 1: true }))
 /** A few lines of HCL can describe lists with billions of elements. */
 const MAX_VALUES = 100_000
-const ANY: Expression = { kind: 'name', name: 'any' }
+const ANY: HclExpression = { kind: 'name', name: 'any' }
 
 /**
  * The `type` of one variable. Its methods throw `NotConstant`, which HCL's `try` does not catch, because clients reject
  * such a value outright.
  */
-export class VariableType {
+export class VariableTypeConstraint {
   readonly #name: string
-  readonly #type: Expression | undefined
+  readonly #type: HclExpression | undefined
   #converted = 0
 
-  constructor(name: string, written: Expression | undefined) {
+  constructor(name: string, written: HclExpression | undefined) {
     this.#name = name
     // The JSON syntax has the type in a string.
     this.#type = typeof written === 'string' ? this.#parse(written, 'type') : written
@@ -44,24 +48,26 @@ export class VariableType {
    * Interprets `TF_VAR_…` or `-var` as clients do. The text is an expression only if the variable has a non-primitive
    * type. A value that is not a string stands for its JSON, which is how Terragrunt passes it.
    */
-  read(given: Value): Value {
+  read(given: HclValue): HclValue {
     const type = this.#type
-    const isLiteral = type === undefined || (isKind(type, 'name') && PRIMITIVES.has(type.name))
+    const isLiteral = type === undefined || (isExpressionKind(type, 'name') && PRIMITIVES.has(type.name))
     if (isLiteral && given !== null && typeof given === 'object')
       throw new NotConstant(
         `var.${this.#name} gets its input as JSON text, which is not computed because unused members may be secret`,
         `Give the variable an object or list type, or pass --env TF_VAR_${this.#name}=JSON with the members that sources need.`,
       )
     if (isLiteral) return given === null ? null : String(given)
-    return typeof given === 'string' ? this.#guard(() => evaluate(this.#parse(given, 'value'), EMPTY_SCOPE)) : given
+    return typeof given === 'string'
+      ? this.#guard(() => evaluateExpression(this.#parse(given, 'value'), EMPTY_EVALUATION_SCOPE))
+      : given
   }
 
   /** Converts a value, and fills in optional attributes. Members of objects stay unevaluated until they are used. */
-  convert(value: Value): Value {
+  convert(value: HclValue): HclValue {
     return this.#guard(() => this.#convert(value, this.#type ?? ANY))
   }
 
-  #convert(value: Value, type: Expression): Value {
+  #convert(value: HclValue, type: HclExpression): HclValue {
     if (++this.#converted > MAX_VALUES) throw new NotConstant(`var.${this.#name} is too large`)
     if (value === null) return null
     const { name, args: [inner = ANY] = [] } = splitType(type)
@@ -69,50 +75,51 @@ export class VariableType {
     if (primitive !== undefined) return primitive(value)
     if (name === 'any') return value
     if (name === 'list' || name === 'set') {
-      const items = unify(asList(value).map((item) => this.#convert(item, inner)))
+      const items = unify(asHclList(value).map((item) => this.#convert(item, inner)))
       return name === 'set' ? this.#toSet(items) : items
     }
-    if (name === 'tuple' && isKind(inner, 'list'))
-      return asList(value).map((item, n) => this.#convert(item, inner.items[n]?.value ?? ANY))
+    if (name === 'tuple' && isExpressionKind(inner, 'list'))
+      return asHclList(value).map((item, n) => this.#convert(item, inner.items[n]?.value ?? ANY))
     if (name === 'map')
-      return new Map(Array.from(asObject(value), ([key, member]) => [key, this.#member(member, inner)]))
-    if (name === 'object' && isKind(inner, 'object')) {
-      const given = asObject(value)
+      return new Map(Array.from(asHclObject(value), ([key, member]) => [key, this.#member(member, inner)]))
+    if (name === 'object' && isExpressionKind(inner, 'object')) {
+      const given = asHclObject(value)
       return new Map(inner.entries.map(({ key, value }) => [String(key), this.#member(given.get(String(key)), value)]))
     }
     throw new NotConstant(`the type of var.${this.#name} is not understood`)
   }
 
-  #member(given: (() => Value) | undefined, type: Expression): () => Value {
+  #member(given: (() => HclValue) | undefined, type: HclExpression): () => HclValue {
     const { name, args: [inner = ANY, fallback = null] = [] } = splitType(type)
-    return lazy(() =>
+    return lazyValue(() =>
       this.#guard(() => {
-        if (name === 'optional') return this.#convert(given?.() ?? evaluate(fallback, EMPTY_SCOPE), inner)
+        if (name === 'optional')
+          return this.#convert(given?.() ?? evaluateExpression(fallback, EMPTY_EVALUATION_SCOPE), inner)
         if (given === undefined) throw new EvaluationError('a required attribute is missing')
         return this.#convert(given(), type)
       }),
     )
   }
 
-  #toSet(items: readonly Value[]): Value {
+  #toSet(items: readonly HclValue[]): HclValue {
     const distinct = [...new Set(items)]
     const primitives = distinct.filter((item) => typeof item !== 'object')
     if (distinct.length > 1 && primitives.length < distinct.length)
       throw new NotConstant(`var.${this.#name} has a set of objects or lists, which is not evaluated`)
     const set = distinct.length > 1 ? primitives.sort((a, b) => (a < b ? -1 : 1)) : distinct
-    SETS.add(set)
+    HCL_SET_VALUES.add(set)
     return set
   }
 
-  #parse(text: string, what: 'type' | 'value'): Expression {
+  #parse(text: string, what: 'type' | 'value'): HclExpression {
     try {
-      return parseExpression(text)
+      return parseHclExpression(text)
     } catch (error) {
       throw error instanceof FileFault ? new NotConstant(`the ${what} of var.${this.#name} is not valid HCL`) : error
     }
   }
 
-  #guard(compute: () => Value): Value {
+  #guard(compute: () => HclValue): HclValue {
     try {
       return compute()
     } catch (error) {
@@ -122,12 +129,12 @@ export class VariableType {
 }
 
 /** `list` alone means `list(any)`. */
-function splitType(type: Expression): { readonly name: string; readonly args?: readonly Expression[] } {
-  return isKind(type, 'call') || isKind(type, 'name') ? type : { name: '' }
+function splitType(type: HclExpression): { readonly name: string; readonly args?: readonly HclExpression[] } {
+  return isExpressionKind(type, 'call') || isExpressionKind(type, 'name') ? type : { name: '' }
 }
 
 /** All elements of a list have one type, so numbers and booleans beside a string become strings. */
-function unify(items: readonly Value[]): readonly Value[] {
+function unify(items: readonly HclValue[]): readonly HclValue[] {
   if (!items.some((item) => typeof item === 'string')) return items
-  return items.map((item) => (item === null ? null : asString(item)))
+  return items.map((item) => (item === null ? null : asHclString(item)))
 }

@@ -2,15 +2,18 @@ import { isZstd } from '../../base/files/decompress.ts'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 
 /** How many bytes from the start of a file `detectArchiveFormat` needs. */
-export const HEAD_BYTES = 512
+export const FORMAT_DETECTION_BYTES = 512
 
-export type OuterFormat = 'zip' | 'gzip' | 'bzip2' | 'xz' | 'zstd' | 'tar'
+export type DetectedArchiveFormat = 'zip' | 'gzip' | 'bzip2' | 'xz' | 'zstd' | 'tar'
 
 /**
  * Detects the format by the first bytes, regardless of name and media type. `declared` is only a fallback, because the
  * tar format from before 1988 has no signature.
  */
-export function detectFormat(head: Buffer, declared: ArchiveFormat | undefined): OuterFormat | undefined {
+export function detectArchiveFormat(
+  head: Buffer,
+  declared: ArchiveFormat | undefined,
+): DetectedArchiveFormat | undefined {
   const starts = (...bytes: number[]) => bytes.every((byte, index) => head[index] === byte)
   // A zip without entries starts with its end record.
   if (starts(0x50, 0x4b, 0x03, 0x04) || starts(0x50, 0x4b, 0x05, 0x06)) return 'zip'

@@ -24,7 +24,7 @@ export type ModuleRevision =
  * The files of one module, readable in any order. It has no links, no `.git` and no paths that leave the directory. The
  * caller that opened the tree must dispose of it, which deletes its temporary files.
  */
-export interface ModuleTree extends AsyncDisposable {
+export interface ModuleFileTree extends AsyncDisposable {
   readonly revision: ModuleRevision
   /** Files by their path below the root, with `/` between the names, sorted by UTF-16 code units. Never empty. */
   readonly files: ReadonlyMap<string, ModuleFile>
@@ -32,7 +32,7 @@ export interface ModuleTree extends AsyncDisposable {
   readonly notes: readonly string[]
 }
 
-export interface ModuleLimits {
+export interface ModuleSizeLimits {
   /** Bytes received over the network. */
   readonly downloadBytes: number
   /** Bytes of all files together. Links count as the copies that replace them. */

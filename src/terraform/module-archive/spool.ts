@@ -1,8 +1,8 @@
 import type { FileHandle } from 'node:fs/promises'
-import { expandsTooMuch, MAX_RATIO } from '../../base/files/expansion-limit.ts'
-import { invalidModule } from './tree-layout.ts'
+import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../base/files/expansion-limit.ts'
+import { invalidModuleError } from './tree-layout.ts'
 
-export interface SpoolPlace {
+export interface SpoolFileOffset {
   readonly offset: number
 }
 
@@ -12,14 +12,14 @@ export interface UnpackLimits {
 }
 
 /** Writes all bytes. On a nearly full disk, `write` may write only some of them without an error. */
-export async function writeAll(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
+export async function writeAllBytes(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
   for (let done = 0; done < bytes.length; ) {
     done += (await handle.write(bytes, done, bytes.length - done, position + done)).bytesWritten
   }
 }
 
 /** Writes the contents of all files of an archive into one file, so that they can be read in any order later. */
-export class Spool {
+export class UnpackSpoolFile {
   readonly #handle: FileHandle
   readonly #limits: UnpackLimits
   readonly #packedBytes: number
@@ -33,21 +33,21 @@ export class Spool {
   }
 
   /** Appends one file. @throws MirrorError `MODULE_INVALID` beyond the limits */
-  async add(content: AsyncIterable<Uint8Array>): Promise<SpoolPlace & { size: number }> {
+  async add(content: AsyncIterable<Uint8Array>): Promise<SpoolFileOffset & { size: number }> {
     const offset = this.#size
     for await (const bytes of content) {
       this.#size += bytes.length
       this.#assertWithinLimits()
-      await writeAll(this.#handle, bytes, this.#size - bytes.length)
+      await writeAllBytes(this.#handle, bytes, this.#size - bytes.length)
     }
     return { offset, size: this.#size - offset }
   }
 
   #assertWithinLimits(): void {
     const { unpackedBytes } = this.#limits
-    if (this.#size > unpackedBytes) throw invalidModule(`it unpacks to more than ${unpackedBytes} bytes`)
-    if (expandsTooMuch(this.#size, this.#packedBytes)) {
-      throw invalidModule(`it unpacks to more than ${MAX_RATIO} times its size`)
+    if (this.#size > unpackedBytes) throw invalidModuleError(`it unpacks to more than ${unpackedBytes} bytes`)
+    if (isDecompressionBomb(this.#size, this.#packedBytes)) {
+      throw invalidModuleError(`it unpacks to more than ${MAX_COMPRESSION_RATIO} times its size`)
     }
   }
 }

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
-import type { ModuleLimits } from './module-tree.ts'
+import type { ModuleSizeLimits } from './module-tree.ts'
 
 /** A file or link of a source. `content` says where the bytes of a file are. */
-export type SourceEntry<Content> =
+export type FileOrLinkEntry<Content> =
   | {
       readonly kind: 'file'
       readonly path: string
@@ -18,22 +18,22 @@ export type SourceEntry<Content> =
       readonly from: 'folder' | 'root'
     }
 
-export interface LaidOutFile<Content> {
+export interface FlattenedModuleFile<Content> {
   readonly executable: boolean
   readonly size: number
   readonly content: Content
 }
 
 /** Files by path, sorted by UTF-16 code units, and what was left out. */
-export interface TreeLayout<Content> {
-  readonly files: ReadonlyMap<string, LaidOutFile<Content>>
+export interface FlattenedModuleTree<Content> {
+  readonly files: ReadonlyMap<string, FlattenedModuleFile<Content>>
   readonly notes: readonly string[]
 }
 
 type Directory<C> = Map<string, Node<C>>
 type Node<C> =
   | { readonly kind: 'directory'; readonly children: Directory<C> }
-  | { readonly kind: 'file'; readonly file: LaidOutFile<C> }
+  | { readonly kind: 'file'; readonly file: FlattenedModuleFile<C> }
   /** `target` is undefined if it is outside the tree. */
   | { readonly kind: 'link'; readonly target: readonly string[] | undefined }
 
@@ -52,10 +52,10 @@ const MAX_NOTES = 20
  * top-level directory from all paths (`//*`).
  * @throws MirrorError `MODULE_INVALID` if a path leaves the tree, there are no files, or a limit is exceeded
  */
-export function layOutTree<Content>(
-  entries: Iterable<SourceEntry<Content>>,
-  { limits, stripTopDirectory }: { limits: ModuleLimits; stripTopDirectory: boolean },
-): TreeLayout<Content> {
+export function flattenModuleTree<Content>(
+  entries: Iterable<FileOrLinkEntry<Content>>,
+  { limits, stripTopDirectory }: { limits: ModuleSizeLimits; stripTopDirectory: boolean },
+): FlattenedModuleTree<Content> {
   const root: Directory<Content> = new Map()
   let count = 0
   for (const entry of entries) {
@@ -64,18 +64,18 @@ export function layOutTree<Content>(
   }
   const flattener = new TreeFlattener(root, limits)
   flattener.add(stripTopDirectory ? onlyDirectory(root) : root, [])
-  if (flattener.files.size === 0) throw invalidModule('there are no files in it')
+  if (flattener.files.size === 0) throw invalidModuleError('there are no files in it')
   // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
   const sorted = [...flattener.files].sort(([a], [b]) => (a < b ? -1 : 1))
   return { files: new Map(sorted), notes: flattener.notes }
 }
 
 /** The error for a module whose files cannot be served. */
-export function invalidModule(reason: string, cause?: unknown): MirrorError<'MODULE_INVALID'> {
+export function invalidModuleError(reason: string, cause?: unknown): MirrorError<'MODULE_INVALID'> {
   return new MirrorError('MODULE_INVALID', `the module's files are rejected: ${reason}`, { reason }, cause)
 }
 
-function insert<C>(root: Directory<C>, entry: SourceEntry<C>): void {
+function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>): void {
   const names = splitPath(entry.path)
   const name = names.pop()
   if (name === undefined || name === '.git' || names.includes('.git')) return
@@ -84,7 +84,7 @@ function insert<C>(root: Directory<C>, entry: SourceEntry<C>): void {
   const earlier = directory.get(name)
   if (earlier?.kind === 'directory') {
     if (entry.kind === 'file' && entry.size === 0) return
-    throw invalidModule(`${quote(entry.path)} is both a directory and a file`)
+    throw invalidModuleError(`${quote(entry.path)} is both a directory and a file`)
   }
   if (entry.kind === 'file') {
     directory.set(name, {
@@ -108,7 +108,7 @@ function directoryAt<C>(parent: Directory<C>, name: string, path: string): Direc
     return children
   }
   // Unpacking a file below a link would write to the link's target.
-  if (found.kind !== 'directory') throw invalidModule(`${quote(path)} is below something that is not a directory`)
+  if (found.kind !== 'directory') throw invalidModuleError(`${quote(path)} is below something that is not a directory`)
   return found.children
 }
 
@@ -116,7 +116,7 @@ function splitPath(path: string): string[] {
   const names = path.split('/').filter((name) => name !== '' && name !== '.')
   // A backslash separates names on Windows, so clients reject `..\` on every system.
   if (path.includes('\0') || path.length > MAX_PATH_LENGTH || path.split(/[/\\]/).includes('..'))
-    throw invalidModule(`${quote(path)} is not a path inside it`)
+    throw invalidModuleError(`${quote(path)} is not a path inside it`)
   return names
 }
 
@@ -135,23 +135,23 @@ function linkTarget(directory: readonly string[], target: string): string[] | un
 function onlyDirectory<C>(root: Directory<C>): Directory<C> {
   const [first, ...others] = root.values()
   if (first?.kind === 'directory' && others.length === 0) return first.children
-  throw invalidModule(
+  throw invalidModuleError(
     `its location ends in //*, which requires one directory at the top, but it has ${root.size} entries there`,
   )
 }
 
 class TreeFlattener<C> {
-  readonly files = new Map<string, LaidOutFile<C>>()
+  readonly files = new Map<string, FlattenedModuleFile<C>>()
   readonly notes: string[] = []
   readonly #root: Directory<C>
-  readonly #limits: ModuleLimits
+  readonly #limits: ModuleSizeLimits
   /** The directories that we are in. Following a link to one of them would never end. */
   readonly #ancestors = new Set<Directory<C>>()
   #bytes = 0
   #visited = 0
   #linkSteps = 0
 
-  constructor(root: Directory<C>, limits: ModuleLimits) {
+  constructor(root: Directory<C>, limits: ModuleSizeLimits) {
     this.#root = root
     this.#limits = limits
   }
@@ -165,7 +165,8 @@ class TreeFlattener<C> {
   #addNode(node: Node<C>, path: readonly string[]): void {
     // Links to directories of links can multiply entries without any file.
     if (++this.#visited > 2 * this.#limits.files) throw tooManyFiles(this.#limits)
-    if (path.length > MAX_DEPTH) throw invalidModule('its directories are nested too deeply once links are followed')
+    if (path.length > MAX_DEPTH)
+      throw invalidModuleError('its directories are nested too deeply once links are followed')
     const real = node.kind === 'link' ? this.#follow(node.target) : node
     if (real === undefined) {
       this.#addNote(`left out ${quote(path.join('/'))}: the target of the link is not in the module`)
@@ -178,10 +179,10 @@ class TreeFlattener<C> {
     }
   }
 
-  #addFile(file: LaidOutFile<C>, path: readonly string[]): void {
+  #addFile(file: FlattenedModuleFile<C>, path: readonly string[]): void {
     this.#bytes += file.size
     if (this.#bytes > this.#limits.unpackedBytes) {
-      throw invalidModule(`its files have more than ${this.#limits.unpackedBytes} bytes`)
+      throw invalidModuleError(`its files have more than ${this.#limits.unpackedBytes} bytes`)
     }
     this.files.set(path.join('/'), file)
     if (this.files.size > this.#limits.files) throw tooManyFiles(this.#limits)
@@ -213,7 +214,7 @@ class TreeFlattener<C> {
 
   #countLinkSteps(count: number): void {
     this.#linkSteps += count
-    if (this.#linkSteps > MAX_LINK_STEPS) throw invalidModule('its links lead through too many other links')
+    if (this.#linkSteps > MAX_LINK_STEPS) throw invalidModuleError('its links lead through too many other links')
   }
 
   #addNote(text: string): void {
@@ -221,8 +222,8 @@ class TreeFlattener<C> {
   }
 }
 
-function tooManyFiles({ files }: ModuleLimits): MirrorError<'MODULE_INVALID'> {
-  return invalidModule(`it has more than ${files} files`)
+function tooManyFiles({ files }: ModuleSizeLimits): MirrorError<'MODULE_INVALID'> {
+  return invalidModuleError(`it has more than ${files} files`)
 }
 
 function quote(path: string): string {

@@ -7,10 +7,10 @@ import xz from 'xz-decompress'
 import { isMirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress } from '../../base/files/decompress.ts'
-import type { OuterFormat } from './archive-format.ts'
+import type { DetectedArchiveFormat } from './archive-format.ts'
 import { readBzip2 } from './bzip2-blocks.ts'
-import type { Spool, SpoolPlace, UnpackLimits } from './spool.ts'
-import { invalidModule, type SourceEntry } from './tree-layout.ts'
+import type { SpoolFileOffset, UnpackLimits, UnpackSpoolFile } from './spool.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
 
 type TarEntry = Extract extends AsyncIterable<infer Entry> ? Entry : never
 
@@ -22,34 +22,34 @@ const FILE_TYPES = new Set(['file', 'contiguous-file', 'fifo', 'character-device
  * Unpacks a tar, plain or compressed, into the spool.
  * @throws MirrorError `MODULE_INVALID`
  */
-export async function unpackTar(
+export async function unpackModuleTar(
   path: string,
-  format: Exclude<OuterFormat, 'zip'>,
-  { spool, limits }: { spool: Spool; limits: UnpackLimits },
-): Promise<SourceEntry<SpoolPlace>[]> {
+  format: Exclude<DetectedArchiveFormat, 'zip'>,
+  { spool, limits }: { spool: UnpackSpoolFile; limits: UnpackLimits },
+): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
   const extract = createExtract()
   const done = decode(path, format, extract)
   done.catch(() => undefined)
-  const entries: SourceEntry<SpoolPlace>[] = []
+  const entries: FileOrLinkEntry<SpoolFileOffset>[] = []
   try {
     let count = 0
     for await (const entry of extract) {
       const found = await readEntry(entry, spool)
       if (found !== undefined) entries.push(found)
-      if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
+      if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
       // Directories count too: they create no file, but take time.
-      if (++count > 2 * limits.files) throw invalidModule(`it has more than ${limits.files} files and directories`)
+      if (++count > 2 * limits.files) throw invalidModuleError(`it has more than ${limits.files} files and directories`)
     }
     await done
   } catch (error) {
     extract.destroy()
     // The decoders' own messages about damaged archives are not helpful.
-    throw isMirrorError(error) ? error : invalidModule(`its archive (${format}) is damaged`, error)
+    throw isMirrorError(error) ? error : invalidModuleError(`its archive (${format}) is damaged`, error)
   }
   return entries
 }
 
-async function decode(path: string, format: Exclude<OuterFormat, 'zip'>, extract: Extract): Promise<void> {
+async function decode(path: string, format: Exclude<DetectedArchiveFormat, 'zip'>, extract: Extract): Promise<void> {
   if (format === 'bzip2') return await pipeline(Readable.from(readBzip2(path), { highWaterMark: 1 }), extract)
   const source = createReadStream(path, { highWaterMark: READ_BYTES })
   if (format === 'tar') return await pipeline(source, extract)
@@ -65,7 +65,10 @@ function unpackXz(source: Readable): Readable {
 }
 
 /** Returns undefined for a directory, because the paths of files imply directories. */
-async function readEntry(entry: TarEntry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
+async function readEntry(
+  entry: TarEntry,
+  spool: UnpackSpoolFile,
+): Promise<FileOrLinkEntry<SpoolFileOffset> | undefined> {
   const { name: path, type, mode, linkname } = entry.header
   if (FILE_TYPES.has(type)) {
     const { offset, size } = await spool.add(entry as AsyncIterable<Uint8Array>)
@@ -76,5 +79,5 @@ async function readEntry(entry: TarEntry, spool: Spool): Promise<SourceEntry<Spo
   if (type === 'symlink' || type === 'link') {
     return { kind: 'link', path, target: linkname, from: type === 'link' ? 'root' : 'folder' }
   }
-  throw invalidModule(`${JSON.stringify(path.slice(0, 120))} is neither a file nor a link (${String(type)})`)
+  throw invalidModuleError(`${JSON.stringify(path.slice(0, 120))} is neither a file nor a link (${String(type)})`)
 }

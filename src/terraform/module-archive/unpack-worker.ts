@@ -1,13 +1,13 @@
 import { parentPort } from 'node:worker_threads'
-import { exitWhenAsked } from '../../base/concurrency/stoppable-thread.ts'
+import { exitThreadOnStopRequest } from '../../base/concurrency/stoppable-thread.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { type UnpackJob, unpackArchive } from './unpack.ts'
+import { type UnpackJob, unpackModuleArchive } from './unpack.ts'
 
 /** The thread that `unpackModuleInWorker` starts for one archive. It responds with the entries or the failure. */
-exitWhenAsked()
+exitThreadOnStopRequest()
 parentPort?.once('message', async (job: UnpackJob) => {
   try {
-    parentPort?.postMessage({ entries: await unpackArchive(job) })
+    parentPort?.postMessage({ entries: await unpackModuleArchive(job) })
   } catch (error) {
     const rejection = isMirrorError(error) && error.is('MODULE_INVALID') ? error.fields.reason : undefined
     // Errors lose their code when they are sent to another thread.

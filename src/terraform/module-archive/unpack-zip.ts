@@ -2,8 +2,8 @@ import { open } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import yauzl, { type Entry } from 'yauzl'
 import { isMirrorError } from '../../base/errors.ts'
-import type { Spool, SpoolPlace, UnpackLimits } from './spool.ts'
-import { invalidModule, type SourceEntry } from './tree-layout.ts'
+import type { SpoolFileOffset, UnpackLimits, UnpackSpoolFile } from './spool.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
 
 const UNIX = 3
 const FILE_TYPE = 0o170000
@@ -20,16 +20,16 @@ const END_SEARCH_BYTES = 65 * 1024
  * Unpacks a zip into the spool. Reads its central directory, as clients do.
  * @throws MirrorError `MODULE_INVALID`
  */
-export async function unpackZip(
+export async function unpackModuleZip(
   path: string,
-  { spool, limits }: { spool: Spool; limits: UnpackLimits },
-): Promise<SourceEntry<SpoolPlace>[]> {
-  const entries: SourceEntry<SpoolPlace>[] = []
+  { spool, limits }: { spool: UnpackSpoolFile; limits: UnpackLimits },
+): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
+  const entries: FileOrLinkEntry<SpoolFileOffset>[] = []
   await trimPadding(path)
   try {
     const zip = await yauzl.openPromise(path, { decodeStrings: false })
     try {
-      if (zip.entryCount > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
+      if (zip.entryCount > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
       for await (const entry of zip.eachEntry()) {
         const found = await readEntry(zip, entry, spool)
         if (found !== undefined) entries.push(found)
@@ -38,7 +38,7 @@ export async function unpackZip(
       zip.close()
     }
   } catch (error) {
-    throw isMirrorError(error) ? error : invalidModule('its archive (zip) is damaged', error)
+    throw isMirrorError(error) ? error : invalidModuleError('its archive (zip) is damaged', error)
   }
   return entries
 }
@@ -58,11 +58,15 @@ async function trimPadding(path: string): Promise<void> {
   if (padding > 0) await file.truncate(size - padding)
 }
 
-async function readEntry(zip: yauzl.ZipFile, entry: Entry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
+async function readEntry(
+  zip: yauzl.ZipFile,
+  entry: Entry,
+  spool: UnpackSpoolFile,
+): Promise<FileOrLinkEntry<SpoolFileOffset> | undefined> {
   const path = decodeEntryName(entry)
   const mode = entry.versionMadeBy >> 8 === UNIX ? entry.externalFileAttributes >>> 16 : 0
   if (path.endsWith('/') || (mode & FILE_TYPE) === DIRECTORY) return undefined
-  if (entry.isEncrypted()) throw invalidModule(`${JSON.stringify(path.slice(0, 120))} is encrypted`)
+  if (entry.isEncrypted()) throw invalidModuleError(`${JSON.stringify(path.slice(0, 120))} is encrypted`)
   if ((mode & FILE_TYPE) === LINK) {
     let target = ''
     if (entry.uncompressedSize > MAX_TARGET_BYTES) return { kind: 'link', path, target, from: 'folder' }
@@ -80,7 +84,7 @@ async function* readWithCrcCheck(zip: yauzl.ZipFile, entry: Entry): AsyncGenerat
     crc = crc32(bytes, crc)
     yield bytes
   }
-  if (crc !== entry.crc32) throw invalidModule('its archive (zip) is damaged: a checksum is wrong')
+  if (crc !== entry.crc32) throw invalidModuleError('its archive (zip) is damaged: a checksum is wrong')
 }
 
 /** Some programs for Windows write backslashes between the names of a path. */

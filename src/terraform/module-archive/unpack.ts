@@ -1,10 +1,10 @@
 import { open } from 'node:fs/promises'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
-import { detectFormat, HEAD_BYTES } from './archive-format.ts'
-import { Spool, type SpoolPlace, type UnpackLimits } from './spool.ts'
-import { invalidModule, type SourceEntry } from './tree-layout.ts'
-import { unpackTar } from './unpack-tar.ts'
-import { unpackZip } from './unpack-zip.ts'
+import { detectArchiveFormat, FORMAT_DETECTION_BYTES } from './archive-format.ts'
+import { type SpoolFileOffset, type UnpackLimits, UnpackSpoolFile } from './spool.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
+import { unpackModuleTar } from './unpack-tar.ts'
+import { unpackModuleZip } from './unpack-zip.ts'
 
 /** One archive to unpack. Plain values only, because it is sent to a thread. */
 export interface UnpackJob {
@@ -22,18 +22,20 @@ export interface UnpackJob {
  * for `flattenModuleTree` to check.
  * @throws MirrorError `MODULE_INVALID`
  */
-export async function unpackArchive({
+export async function unpackModuleArchive({
   path,
   spoolPath,
   stated,
   limits,
-}: UnpackJob): Promise<SourceEntry<SpoolPlace>[]> {
+}: UnpackJob): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
   await using archive = await open(path, 'r')
-  const head = Buffer.alloc(HEAD_BYTES)
-  await archive.read(head, 0, HEAD_BYTES, 0)
-  const format = detectFormat(head, stated)
-  if (format === undefined) throw invalidModule('the download is not an archive (zip, or plain or compressed tar)')
+  const head = Buffer.alloc(FORMAT_DETECTION_BYTES)
+  await archive.read(head, 0, FORMAT_DETECTION_BYTES, 0)
+  const format = detectArchiveFormat(head, stated)
+  if (format === undefined) throw invalidModuleError('the download is not an archive (zip, or plain or compressed tar)')
   await using file = await open(spoolPath, 'wx', 0o600)
-  const spool = new Spool(file, { limits, packedBytes: (await archive.stat()).size })
-  return format === 'zip' ? await unpackZip(path, { spool, limits }) : await unpackTar(path, format, { spool, limits })
+  const spool = new UnpackSpoolFile(file, { limits, packedBytes: (await archive.stat()).size })
+  return format === 'zip'
+    ? await unpackModuleZip(path, { spool, limits })
+    : await unpackModuleTar(path, format, { spool, limits })
 }

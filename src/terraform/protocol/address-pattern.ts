@@ -1,7 +1,7 @@
-import { unlessInvalid } from '../../base/errors.ts'
+import { parseOrUndefined } from '../../base/errors.ts'
 import { parseHostname } from './hostname.ts'
 import { parseModuleAddress } from './module-address.ts'
-import { findProgram } from './programs.ts'
+import { findProgramByAddress } from './programs.ts'
 import { parseProviderAddress } from './provider-address.ts'
 
 declare const patternBrand: unique symbol
@@ -24,7 +24,7 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
   const [host = '', namespace = '', name = '', targetSystem = ''] = parts.map((part) => (part === '*' ? 'any' : part))
   // Without this, a module's pattern among the providers would name a host that does not exist, and match nothing.
   if (parts[0] !== '*' && !/[.:]|^localhost$/.test(host)) return undefined
-  return unlessInvalid(() => {
+  return parseOrUndefined(() => {
     const hostname = parseHostname(parts[0] === '*' ? DEFAULT_HOST : host)
     const address =
       kind === 'provider'
@@ -40,17 +40,17 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
  * Matches the full address of a provider or module. Ignores case, as most registries do, so that another spelling
  * cannot bypass an exclusion. No wildcard matches a program, because it is not a provider.
  */
-export function matchesAddress(pattern: AddressPattern, address: string): boolean {
-  if (findProgram(address) !== undefined) return pattern === address
+export function matchesAddressPattern(pattern: AddressPattern, address: string): boolean {
+  if (findProgramByAddress(address) !== undefined) return pattern === address
   const expected = pattern.split('/')
   const parts = address.toLowerCase().split('/')
   return parts.length === expected.length && expected.every((part, index) => part === '*' || part === parts[index])
 }
 
 /** The addresses that are in both sets; undefined if there are none. Both patterns are of the same kind. */
-export function intersectPatterns(a: AddressPattern, b: AddressPattern): AddressPattern | undefined {
+export function intersectAddressPatterns(a: AddressPattern, b: AddressPattern): AddressPattern | undefined {
   const others = b.split('/')
   const parts = a.split('/').map((part, index) => (part === '*' ? others[index] : part))
   const both = parts.join('/') as AddressPattern
-  return matchesAddress(b, both) ? both : undefined
+  return matchesAddressPattern(b, both) ? both : undefined
 }

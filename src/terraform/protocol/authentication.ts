@@ -1,7 +1,7 @@
 import type { Sha256 } from './package-hash.ts'
 
 /** The key that made a signature, validated as of the time of signing. */
-export interface Signer {
+export interface VerifiedSigner {
   /** Long id of the primary key, 16 upper-case hexadecimal digits. */
   readonly keyId: string
   /** Fingerprint of the primary key, lower-case hexadecimal. */
@@ -17,14 +17,14 @@ export interface Signer {
 }
 
 /** The rule under which a package was accepted, and the digests of the files that verify it. */
-export type Authentication =
+export type PackageAuthentication =
   /** The digest is in a SHA256SUMS that a listed key signed. */
   | {
       readonly rule: 'signed-checksums'
       readonly digest: Sha256
       readonly sums: Sha256
       readonly signature: Sha256
-      readonly signer: Signer
+      readonly signer: VerifiedSigner
     }
   /** The origin lists no key; the digest is in its SHA256SUMS. */
   | {

@@ -2,17 +2,17 @@ import { domainToUnicode } from 'node:url'
 import { displayHostname, type Hostname, splitHostname } from './hostname.ts'
 
 /** Both read the same language; the names of their files and a few options differ. */
-export type Client = 'terraform' | 'tofu'
+export type TerraformOrTofu = 'terraform' | 'tofu'
 
 /**
  * How a client reaches the mirror. `mirror` is the network mirror protocol. `host` uses `host` blocks, so that the
  * mirror stands in for the registries. `both` uses the first for providers and the second for everything else.
  */
-export type Door = 'mirror' | 'host' | 'both'
+export type ClientProtocol = 'mirror' | 'host' | 'both'
 
 export interface ClientConfigurationOptions {
-  readonly client: Client
-  readonly door: Door
+  readonly client: TerraformOrTofu
+  readonly door: ClientProtocol
   /** Providers that the mirror does not serve come straight from their origins. */
   readonly direct: boolean
   /** The mirror's URL for clients, ending with `/`. It must be https, unless only `host` blocks are used. */
@@ -24,14 +24,14 @@ export interface ClientConfigurationOptions {
 }
 
 /** The environment variable with a client's token, for jobs and for our commands. */
-export const TOKEN_VARIABLE = 'TERRAMIRROR_TOKEN'
+export const TOKEN_ENV_VARIABLE = 'TERRAMIRROR_TOKEN'
 
 /** Starts every token that `terramirror token` creates, so that secret scanners and the mirror recognize it. */
 export const TOKEN_PREFIX = 'tmr_'
 
 /** What people replace in a printed configuration. */
 export const TOKEN_PLACEHOLDER = 'YOUR_TOKEN'
-export const CA_PLACEHOLDER = '/path/to/ca-bundle.pem'
+export const CA_PATH_PLACEHOLDER = '/path/to/ca-bundle.pem'
 
 const BOTH_PROTOCOLS_NOTICE = [
   "# With both protocols, lock files get one platform only, and modules bypass the mirror under Terragrunt's provider cache.",
@@ -44,7 +44,7 @@ export function isBearerToken(text: string): boolean {
 }
 
 /** A client's names, and where it looks for its configuration. */
-export interface ClientFacts {
+export interface TerraformCliInfo {
   readonly name: string
   /** The program. */
   readonly command: string
@@ -57,7 +57,7 @@ export interface ClientFacts {
 }
 
 /** OpenTofu reads Terraform's files too, where its own are missing. */
-export const CLIENTS: Readonly<Record<Client, ClientFacts>> = {
+export const TERRAFORM_CLIS: Readonly<Record<TerraformOrTofu, TerraformCliInfo>> = {
   terraform: {
     name: 'Terraform',
     command: 'terraform',
@@ -132,9 +132,9 @@ function formatProviderInstallation(options: ClientConfigurationOptions, origins
   const bypassesNetworkMirror = withPort.length > 0 && (direct || door === 'both')
   const lines = ['provider_installation {', '  network_mirror {', `    url = ${quote(networkMirrorUrl(baseUrl))}`]
   if (bypassesNetworkMirror) lines.push(`    exclude = ${formatList(withPort)}`)
-  if (client === 'tofu' && plain.includes(CLIENTS.tofu.registry)) {
+  if (client === 'tofu' && plain.includes(TERRAFORM_CLIS.tofu.registry)) {
     lines.push(
-      `    # With OpenTofu 1.12 or later, the lock file gets the hashes of all platforms for ${CLIENTS.tofu.registry}.`,
+      `    # With OpenTofu 1.12 or later, the lock file gets the hashes of all platforms for ${TERRAFORM_CLIS.tofu.registry}.`,
       '    trust_all_hashes = true',
     )
   }
@@ -159,7 +159,7 @@ function formatDirect(plain: readonly Hostname[], patterns: readonly string[]): 
   return ['  direct {', ...lines, ...exclude, '  }']
 }
 
-function explainPorts(withPort: readonly Hostname[], protocol: Door): string[] {
+function explainPorts(withPort: readonly Hostname[], protocol: ClientProtocol): string[] {
   const hosts = withPort.map(displayHostname).join(', ')
   return [
     `# ${hosts}: a host with a port cannot be served by a network mirror${protocol === 'both' ? '.' : '; it needs a host block.'}`,
@@ -167,7 +167,7 @@ function explainPorts(withPort: readonly Hostname[], protocol: Door): string[] {
 }
 
 function formatHostBlocks({ client, baseUrl, token }: ClientConfigurationOptions, origins: Origins): string[][] {
-  const { command } = CLIENTS[client]
+  const { command } = TERRAFORM_CLIS[client]
   const { plain, withPort, patterns } = origins
   const comments = [
     '# Host blocks are undocumented in Terraform and OpenTofu, but have worked unchanged since 2017.',

@@ -6,7 +6,7 @@ export const CLIENT_PROFILE_PATH = 'v1/client'
 /**
  * Reports for `?address=…&version=…` whether `exec` may fall back to the origin if the mirror fails to serve the files.
  */
-export const DIRECT_DOWNLOAD_PATH = 'v1/client/direct'
+export const DIRECT_DOWNLOAD_CHECK_PATH = 'v1/client/direct'
 
 /** With this request header, links in responses stay relative even if the mirror has a `publicUrl`. */
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
@@ -24,7 +24,7 @@ export const ERROR_CODE_HEADER = 'terramirror-error'
  * The error codes for a repository that the mirror allows but cannot fetch. `exec` then sends git to the origin,
  * because git may have credentials that the mirror lacks.
  */
-export const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
+export const UNFETCHABLE_REPOSITORY_CODES = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
 
 /** Clients write these names into configuration files, so they must not need escaping. */
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)

@@ -1,12 +1,12 @@
 import { MirrorError } from '../../base/errors.ts'
-import { isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../base/json.ts'
+import { filterStringElements, isJsonObject, type JsonObject, type JsonValue } from '../../base/json.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { type PackageHash, parsePackageHash, parseSha256 } from './package-hash.ts'
 import { formatPlatform, type Platform } from './platform.ts'
 import type { PublishedPlatform, SigningKey } from './release-claim.ts'
 
 /** The download metadata of one platform, with the URLs of its SHA256SUMS and signature. */
-export interface DownloadDocument extends Omit<PublishedPlatform, 'checksums'> {
+export interface ProviderDownloadMetadata extends Omit<PublishedPlatform, 'checksums'> {
   /** Absolute, and may have a secret query. Undefined if the metadata has no such URL. */
   readonly sumsUrl: string | undefined
   /** Like `sumsUrl`. */
@@ -27,7 +27,7 @@ const INVALID_FILENAME = /^\.{0,2}$|[/\\\u0000-\u001f\u007f]/
  * read strictly, so that a damaged response never passes for one without keys. Other fields are read leniently.
  * @throws MirrorError `UPSTREAM_INVALID`
  */
-export function parseDownloadDocument(body: unknown, source: Source): DownloadDocument {
+export function parseDownloadMetadata(body: unknown, source: Source): ProviderDownloadMetadata {
   if (!isJsonObject(body)) throw invalid(source, 'not a JSON object')
   assertPlatform(body, source)
   const archiveUrl = resolveUrl(body, 'download_url', source)
@@ -38,7 +38,7 @@ export function parseDownloadDocument(body: unknown, source: Source): DownloadDo
     filename: parseFilename(body.filename, source),
     shasum: typeof body.shasum === 'string' ? parseSha256(body.shasum) : undefined,
     archiveUrl,
-    protocols: stringElements(body.protocols),
+    protocols: filterStringElements(body.protocols),
     signingKeys: parseSigningKeys(body.signing_keys, source),
     statedHashes: parseDeclaredHashes(body.packages, source.platform),
     document: body,
@@ -96,7 +96,7 @@ function parseSigningKeys(signingKeys: JsonValue | undefined, source: Source): S
 function parseDeclaredHashes(packages: JsonValue | undefined, platform: Platform): PackageHash[] {
   const key = formatPlatform(platform)
   const declared = isJsonObject(packages) && Object.hasOwn(packages, key) ? packages[key] : undefined
-  const hashes = isJsonObject(declared) ? stringElements(declared.hashes).map(parsePackageHash) : []
+  const hashes = isJsonObject(declared) ? filterStringElements(declared.hashes).map(parsePackageHash) : []
   return [...new Set(hashes.filter((hash) => hash !== undefined))]
 }
 

@@ -1,54 +1,56 @@
-import { CA_PLACEHOLDER, type Client, TOKEN_VARIABLE } from './client-configuration.ts'
-import { type GitHosts, type GitSetting, listGitRules } from './git-rules.ts'
-import { GITHUB_SECRET, JOB_SYSTEMS, POD_SECRET, SECRET_HINTS } from './job-system.ts'
+import { CA_PATH_PLACEHOLDER, type TerraformOrTofu, TOKEN_ENV_VARIABLE } from './client-configuration.ts'
+import { type GitConfigEntry, listInsteadOfRules, type MirroredGitHosts } from './git-rules.ts'
+import { CI_SYSTEMS, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './job-system.ts'
 
 /** Where the configuration of git is written. */
-export const GIT_TARGETS = ['gitconfig', ...JOB_SYSTEMS] as const
-export type GitTarget = (typeof GIT_TARGETS)[number]
+export const GIT_CONFIG_TARGETS = ['gitconfig', ...CI_SYSTEMS] as const
+export type GitConfigTarget = (typeof GIT_CONFIG_TARGETS)[number]
 
-export interface GitClientOptions {
-  readonly target: GitTarget
-  readonly client: Client
+export interface GitClientConfigOptions {
+  readonly target: GitConfigTarget
+  readonly client: TerraformOrTofu
   /** Where clients reach the mirror; ends with `/`. */
   readonly baseUrl: string
-  readonly hosts: GitHosts
+  readonly hosts: MirroredGitHosts
   /** The mirror has a private CA, which git must be configured to trust. */
   readonly hasPrivateCa: boolean
   /** The token for the mirror. Only a `.gitconfig` contains it; jobs refer to their secret. */
   readonly token?: string | undefined
 }
 
-type GitSettings = Omit<GitClientOptions, 'target' | 'client'>
+type GitSettings = Omit<GitClientConfigOptions, 'target' | 'client'>
 
 /** Marks the place of the token while the text around it is escaped. No URL or host contains it. */
-export const TOKEN_MARK = '\0'
+export const TOKEN_SENTINEL = '\0'
 
 /**
  * The part of a `.gitconfig` or CI job that makes git fetch from the mirror. In a job, it takes effect only after the
  * checkout, because the mirror may not serve the job's own repository.
  */
-export function formatGitClientConfiguration({ target, client, ...options }: GitClientOptions): string {
+export function formatGitClientConfiguration({ target, client, ...options }: GitClientConfigOptions): string {
   if (target === 'gitconfig') return formatFile(options)
   const format = { github: formatGitHubStep, gitlab: formatGitLabScript, pod: formatPodVariables }[target]
-  return `${[...(options.token ? [SECRET_HINTS[target]] : []), ...format(options, client)].join('\n')}\n`
+  return `${[...(options.token ? [TOKEN_STORAGE_HINTS[target]] : []), ...format(options, client)].join('\n')}\n`
 }
 
 /** The configuration as `export` commands of a shell. With a token, they read it from its variable. */
-export function listGitExports(options: GitSettings): string[] {
-  return listVariables(options, TOKEN_MARK).map(([name, value]) => `export ${name}="${expandOnlyToken(value)}"`)
+export function formatGitShellExports(options: GitSettings): string[] {
+  return listVariables(options, TOKEN_SENTINEL).map(
+    ([name, value]) => `export ${name}="${shellEscapeExceptToken(value)}"`,
+  )
 }
 
 /** For a here-document, or between double quotes. A URL may contain `$(…)`. */
-export function expandOnlyToken(text: string): string {
-  return text.replaceAll(/[$`\\]/g, '\\$&').replaceAll(TOKEN_MARK, () => `$${TOKEN_VARIABLE}`)
+export function shellEscapeExceptToken(text: string): string {
+  return text.replaceAll(/[$`\\]/g, '\\$&').replaceAll(TOKEN_SENTINEL, () => `$${TOKEN_ENV_VARIABLE}`)
 }
 
-function formatGitHubStep(options: GitSettings, client: Client): string[] {
+function formatGitHubStep(options: GitSettings, client: TerraformOrTofu): string[] {
   return [
     '# Keep these variables on the step. On the job, they would also redirect actions/checkout.',
     `- run: ${client} init`,
     '  env:',
-    ...listVariables(options, GITHUB_SECRET).map(([name, value]) => `    ${name}: "${value}"`),
+    ...listVariables(options, GITHUB_SECRET_EXPRESSION).map(([name, value]) => `    ${name}: "${value}"`),
   ]
 }
 
@@ -57,15 +59,15 @@ function formatGitLabScript(options: GitSettings): string[] {
     "# Keep these settings in a script. As variables, they would also redirect the runner's checkout.",
     'before_script:',
     '  - |',
-    ...listGitExports(options).map((line) => `    ${line}`),
+    ...formatGitShellExports(options).map((line) => `    ${line}`),
   ]
 }
 
 function formatPodVariables(options: GitSettings): string[] {
   return [
     'env:',
-    ...(options.token ? [`  - ${POD_SECRET}`] : []),
-    ...listVariables(options, `$(${TOKEN_VARIABLE})`).map(
+    ...(options.token ? [`  - ${POD_TOKEN_ENV_ENTRY}`] : []),
+    ...listVariables(options, `$(${TOKEN_ENV_VARIABLE})`).map(
       ([name, value]) => `  - { name: ${name}, value: "${value}" }`,
     ),
   ]
@@ -91,9 +93,9 @@ function listVariables(options: GitSettings, secret: string): [string, string][]
   return [['GIT_CONFIG_COUNT', String(settings.length)], ...pairs]
 }
 
-function listSettings({ baseUrl, hosts, hasPrivateCa, token }: GitSettings): GitSetting[] {
-  const settings = listGitRules(baseUrl, hosts)
-  if (hasPrivateCa) settings.push([`http.${baseUrl}.sslCAInfo`, CA_PLACEHOLDER])
+function listSettings({ baseUrl, hosts, hasPrivateCa, token }: GitSettings): GitConfigEntry[] {
+  const settings = listInsteadOfRules(baseUrl, hosts)
+  if (hasPrivateCa) settings.push([`http.${baseUrl}.sslCAInfo`, CA_PATH_PLACEHOLDER])
   // A header keeps the token out of URLs, and git sends it without waiting for a 401.
   if (token !== undefined) settings.push([`http.${baseUrl}.extraHeader`, `Authorization: Bearer ${token}`])
   return settings

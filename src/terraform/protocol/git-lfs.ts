@@ -1,8 +1,8 @@
 /** A pointer is smaller than this. */
-export const MAX_POINTER_BYTES = 1024
+export const MAX_LFS_POINTER_BYTES = 1024
 
 /** The arguments of `git config` that list the filters of Git LFS. */
-export const LIST_LFS_FILTERS = ['--get-regexp', '^filter\\.lfs\\.(process|smudge)$']
+export const LIST_LFS_FILTERS_ARGS = ['--get-regexp', '^filter\\.lfs\\.(process|smudge)$']
 
 /** Undefined unless the text is a Git LFS pointer. `sha256` is that of the real file, if the pointer has one. */
 export function parseLfsPointer(text: string): { readonly sha256: string | undefined } | undefined {

@@ -1,5 +1,5 @@
-import { splitSource } from './module-source-parts.ts'
-import { findRepositoryAddress, type RepositoryAddress } from './repository-address.ts'
+import { splitModuleSource } from './module-source-parts.ts'
+import { type RepositoryAddress, tryParseRepositoryAddress } from './repository-address.ts'
 
 /** With this request header, the mirror checks a repository's refs at the origin even if it has just done so. */
 export const REVALIDATE_HEADER = 'terramirror-revalidate'
@@ -7,7 +7,7 @@ export const REVALIDATE_HEADER = 'terramirror-revalidate'
 /** Terragrunt keeps a source below two hashes, wherever its cache is. */
 const HASH = '?'.repeat(27)
 /** Where clients and Terragrunt put modules, as patterns for git's `includeIf`. */
-export const MODULE_DIRECTORIES = [
+export const MODULE_DIRECTORY_GLOBS = [
   '.terraform',
   '.terraform?*/modules',
   '.terragrunt-cache',
@@ -16,7 +16,7 @@ export const MODULE_DIRECTORIES = [
   'getter*/temp',
 ]
 /** The work trees of modules in those directories. Deeper repositories belong to hooks and provisioners. */
-export const MODULE_WORK_TREES = [
+export const MODULE_WORK_TREE_GLOBS = [
   '.terraform*/**/modules/*',
   '.terraform*/**/init-from-module/*',
   '.terragrunt-stack/*',
@@ -26,7 +26,7 @@ export const MODULE_WORK_TREES = [
 ]
 
 /** An alternative URL prefix of a git host. It stands for `path` below `https://HOST/`. */
-export interface GitAlias {
+export interface GitUrlAlias {
   readonly prefix: string
   readonly path?: string | undefined
 }
@@ -35,24 +35,24 @@ export interface GitAlias {
 export interface GitHostUrls {
   readonly include?: readonly string[]
   readonly url?: string
-  readonly aliases?: readonly GitAlias[]
+  readonly aliases?: readonly GitUrlAlias[]
 }
 
 /** The git hosts that a mirror serves, by `host[:port]`: the section `git` of its configuration. */
-export type GitHosts = Readonly<Record<string, GitHostUrls>>
+export type MirroredGitHosts = Readonly<Record<string, GitHostUrls>>
 
 /** A setting of git, as for `git -c KEY=VALUE`. A key may occur several times. */
-export type GitSetting = readonly [key: string, value: string]
+export type GitConfigEntry = readonly [key: string, value: string]
 
 /**
  * The settings that make git fetch from the mirror at `baseUrl`, which ends with a slash. `insteadOf` would also
  * redirect pushes, so a `pushInsteadOf` maps each prefix to itself.
  */
-export function listGitRules(baseUrl: string, hosts: GitHosts): GitSetting[] {
-  const rules = listGitPrefixes(hosts)
+export function listInsteadOfRules(baseUrl: string, hosts: MirroredGitHosts): GitConfigEntry[] {
+  const rules = listGitUrlPrefixes(hosts)
   return [
-    ...rules.map(({ prefix, host, path }): GitSetting => [`url.${baseUrl}git/${host}/${path}.insteadOf`, prefix]),
-    ...rules.map(({ prefix }): GitSetting => [`url.${prefix}.pushInsteadOf`, prefix]),
+    ...rules.map(({ prefix, host, path }): GitConfigEntry => [`url.${baseUrl}git/${host}/${path}.insteadOf`, prefix]),
+    ...rules.map(({ prefix }): GitConfigEntry => [`url.${prefix}.pushInsteadOf`, prefix]),
   ]
 }
 
@@ -60,15 +60,15 @@ export function listGitRules(baseUrl: string, hosts: GitHosts): GitSetting[] {
  * The repository that git requests from the mirror for a module source. As in git, the longest prefix wins. Undefined
  * if no rule matches, in which case git bypasses the mirror.
  */
-export function routeGitSource(hosts: GitHosts, source: string): RepositoryAddress | undefined {
-  const url = splitSource(source).location
-  const matching = listGitPrefixes(hosts).filter(({ prefix }) => url.startsWith(prefix))
+export function findMirroredRepository(hosts: MirroredGitHosts, source: string): RepositoryAddress | undefined {
+  const url = splitModuleSource(source).location
+  const matching = listGitUrlPrefixes(hosts).filter(({ prefix }) => url.startsWith(prefix))
   const [rule] = matching.sort((a, b) => b.prefix.length - a.prefix.length)
-  return rule && findRepositoryAddress(rule.host, rule.path + url.slice(rule.prefix.length).replace(/\/$/, ''))
+  return rule && tryParseRepositoryAddress(rule.host, rule.path + url.slice(rule.prefix.length).replace(/\/$/, ''))
 }
 
 /** One rule for each prefix. If hosts differ only in their ports, the first gets their shared ssh prefixes. */
-export function listGitPrefixes(hosts: GitHosts): { prefix: string; host: string; path: string }[] {
+export function listGitUrlPrefixes(hosts: MirroredGitHosts): { prefix: string; host: string; path: string }[] {
   const entries = Object.entries(hosts)
   const rules = [
     ...entries.flatMap(([host, settings]) => configuredAliases(settings).map((alias) => ({ host, ...alias }))),
@@ -81,16 +81,16 @@ export function listGitPrefixes(hosts: GitHosts): { prefix: string; host: string
     .map(({ path = '', ...rule }) => ({ ...rule, path }))
 }
 
-function configuredAliases({ url, aliases = [] }: GitHostUrls): GitAlias[] {
+function configuredAliases({ url, aliases = [] }: GitHostUrls): GitUrlAlias[] {
   return [...aliases, ...(url === undefined ? [] : [{ prefix: url }])].flatMap(withSshUrl)
 }
 
 /** The standard clone URLs of a host, derived from its name and its repository patterns. */
-function defaultAliases(host: string, include: readonly string[]): GitAlias[] {
+function defaultAliases(host: string, include: readonly string[]): GitUrlAlias[] {
   const name = host.replace(/:\d+$/, '')
   const owners = include.flatMap((pattern) => /^([\w.-]+)\//.exec(pattern)?.[1] ?? [])
   const [, organization] = /^(.+)\.visualstudio\.com$/.exec(host) ?? []
-  const aliases: GitAlias[] = [{ prefix: `https://${host}/` }]
+  const aliases: GitUrlAlias[] = [{ prefix: `https://${host}/` }]
   if (host === 'dev.azure.com') {
     aliases.push(...owners.map((owner) => ({ prefix: `https://${owner}@${host}/` })))
     aliases.push({ prefix: 'git@ssh.dev.azure.com:v3/', path: 'v3/' })
@@ -106,7 +106,7 @@ function defaultAliases(host: string, include: readonly string[]): GitAlias[] {
 }
 
 /** Terraform turns `user@host:path` into an ssh URL before it runs git. Submodules keep the short form. */
-function withSshUrl(alias: GitAlias): GitAlias[] {
+function withSshUrl(alias: GitUrlAlias): GitUrlAlias[] {
   const [, login, path] = /^([^/@]+@[^/:]+):\/?(.*)$/.exec(alias.prefix) ?? []
   return login === undefined ? [alias] : [{ ...alias, prefix: `ssh://${login}/${path}` }, alias]
 }

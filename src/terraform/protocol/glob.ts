@@ -5,6 +5,6 @@ export function matchesGlob(pattern: string, text: string): boolean {
 }
 
 /** True if a text that matches the pattern `narrow` certainly matches `wide`. */
-export function coversGlob(wide: string, narrow: string | undefined): boolean {
+export function isGlobSuperset(wide: string, narrow: string | undefined): boolean {
   return wide === narrow || (narrow !== undefined && !narrow.includes('**') && matchesGlob(wide, narrow))
 }

@@ -8,7 +8,7 @@ const maxHops = 16
 const hopPattern = /^[A-Za-z0-9-]{1,64}$/
 
 /** Returns at most 16 instance names, and skips invalid ones. */
-export function parseHops(header: string | undefined): readonly string[] {
+export function parseHopsHeader(header: string | undefined): readonly string[] {
   if (header === undefined) return []
   // A list of maxHops names is never longer than this; the rest of a longer header is ignored unread.
   const names = header.slice(0, maxHops * 66).split(',')
@@ -19,6 +19,6 @@ export function parseHops(header: string | undefined): readonly string[] {
 }
 
 /** The header that this instance sends upstream: the hops so far, then `instanceId`. */
-export function formatHops(hops: readonly string[], instanceId: string): string {
+export function formatHopsHeader(hops: readonly string[], instanceId: string): string {
   return [...hops, instanceId].join(', ')
 }

@@ -1,5 +1,5 @@
 import { domainToASCII, domainToUnicode } from 'node:url'
-import { inputError, type MirrorError } from '../../base/errors.ts'
+import { createInvalidInputError, type MirrorError } from '../../base/errors.ts'
 
 declare const hostnameBrand: unique symbol
 
@@ -92,7 +92,7 @@ function findLabelProblem(label: { written: string; ascii: string; shown: string
   if (label.shown.slice(2, 4) === '--')
     return 'a part is not valid punycode, although its third and fourth characters are hyphens'
   // Normalization maps full-width digits, ligatures, soft hyphens and the like, which would give another name.
-  const folded = foldCase(label.written)
+  const folded = foldUnicodeCase(label.written)
   const same = folded === label.shown || (punycode && folded === label.ascii)
   return same && isAscii(folded) === isAscii(label.written)
     ? undefined
@@ -100,7 +100,7 @@ function findLabelProblem(label: { written: string; ascii: string; shown: string
 }
 
 /** Lower case and NFC. Converts each character alone, because IDN treats the final sigma as another letter. */
-export function foldCase(text: string): string {
+export function foldUnicodeCase(text: string): string {
   return Array.from(text, (character) => character.toLowerCase())
     .join('')
     .normalize('NFC')
@@ -112,5 +112,5 @@ function isAscii(text: string): boolean {
 }
 
 function hostileInputError(text: string, reason: string): MirrorError<'HOSTILE_INPUT'> {
-  return inputError('HOSTILE_INPUT', 'a host name', text.slice(0, MAX_INPUT_LENGTH), reason)
+  return createInvalidInputError('HOSTILE_INPUT', 'a host name', text.slice(0, MAX_INPUT_LENGTH), reason)
 }

@@ -1,21 +1,21 @@
-import { inputError } from '../../base/errors.ts'
+import { createInvalidInputError } from '../../base/errors.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
 import { formatPlatform, type Platform } from './platform.ts'
-import { findProgramNamed } from './programs.ts'
+import { findProgramByName } from './programs.ts'
 import { formatProviderAddress, type ProviderAddress, parseProviderAddressText } from './provider-address.ts'
-import { parseModuleVersion, parseVersion, rejectVersion, type Version } from './versions/version.ts'
+import { parseModuleVersion, parseVersion, throwInvalidVersion, type Version } from './versions/version.ts'
 
 /** The address type of each kind of versioned item. Add a kind here, then follow the compiler's errors. */
-export interface Addresses {
+export interface AddressByItemKind {
   provider: ProviderAddress
   module: ModuleAddress
 }
 
-export type ItemKind = keyof Addresses
+export type ItemKind = keyof AddressByItemKind
 
 export type ItemAddress<K extends ItemKind = ItemKind> = {
-  [P in K]: { readonly kind: P; readonly address: Addresses[P] }
+  [P in K]: { readonly kind: P; readonly address: AddressByItemKind[P] }
 }[K]
 
 /** An address, possibly narrowed to one version, and to one platform of that version. */
@@ -28,16 +28,16 @@ export type ItemScope = ItemAddress & {
 export type ItemVersion = ItemScope & { readonly version: Version }
 
 interface Syntax<K extends ItemKind> {
-  /** The `ItemQuery` field for each segment of an address, in order. Each kind has a different number of them. */
+  /** The `CachedItemQuery` field for each segment of an address, in order. Each kind has a different number of them. */
   readonly segments: readonly ('origin' | 'namespace' | 'name' | 'type')[]
   readonly hasPlatforms: boolean
-  readonly parse: (text: string) => Addresses[K]
-  readonly format: (address: Addresses[K]) => string
+  readonly parse: (text: string) => AddressByItemKind[K]
+  readonly format: (address: AddressByItemKind[K]) => string
   readonly parseVersion: (text: string) => Version | undefined
 }
 
 /** How the full address of each kind is written. */
-export const SYNTAX: { readonly [K in ItemKind]: Syntax<K> } = {
+export const ITEM_ADDRESS_SYNTAX: { readonly [K in ItemKind]: Syntax<K> } = {
   provider: {
     segments: ['origin', 'namespace', 'type'],
     hasPlatforms: true,
@@ -54,37 +54,40 @@ export const SYNTAX: { readonly [K in ItemKind]: Syntax<K> } = {
   },
 }
 
-export const ITEM_KINDS = Object.keys(SYNTAX) as readonly ItemKind[]
+export const ITEM_KINDS = Object.keys(ITEM_ADDRESS_SYNTAX) as readonly ItemKind[]
 
 /** One implementation of `T` for every kind. */
-export type PerKind<T> = { readonly [K in ItemKind]: { at(address: Addresses[K]): T } }
+export type PerItemKind<T> = { readonly [K in ItemKind]: { at(address: AddressByItemKind[K]): T } }
 
 /** The implementation for an item's kind, bound to its address. */
-export function forAddress<T, K extends ItemKind>(kinds: PerKind<T>, { kind, address }: ItemAddress<K>): T {
+export function dispatchByItemKind<T, K extends ItemKind>(kinds: PerItemKind<T>, { kind, address }: ItemAddress<K>): T {
   return kinds[kind].at(address)
 }
 
 /** Detects the kind from a name that begins with a full address. Does not validate the segments. */
-export function findKind(name: string): ItemKind | undefined {
+export function detectItemKind(name: string): ItemKind | undefined {
   const { length } = name.split('/', 6)
-  return ITEM_KINDS.find((kind) => SYNTAX[kind].segments.length === length)
+  return ITEM_KINDS.find((kind) => ITEM_ADDRESS_SYNTAX[kind].segments.length === length)
 }
 
 /** The inverse of `formatItemAddress`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
-export function parseFullAddress(text: string): ItemAddress {
-  const parseAs = <K extends ItemKind>(kind: K): ItemAddress<K> => ({ kind, address: SYNTAX[kind].parse(text) })
+export function parseFullItemAddress(text: string): ItemAddress {
+  const parseAs = <K extends ItemKind>(kind: K): ItemAddress<K> => ({
+    kind,
+    address: ITEM_ADDRESS_SYNTAX[kind].parse(text),
+  })
   // If no kind fits, the provider parser reports the expected form.
-  return parseAs(findKind(text) ?? 'provider')
+  return parseAs(detectItemKind(text) ?? 'provider')
 }
 
 /** Parses text that must be a version of this kind. @throws MirrorError `INVALID_ADDRESS` */
 export function assertItemVersion(kind: ItemKind, text: string): Version {
-  return SYNTAX[kind].parseVersion(text) ?? rejectVersion(text)
+  return ITEM_ADDRESS_SYNTAX[kind].parseVersion(text) ?? throwInvalidVersion(text)
 }
 
 /** The full address, with its host. */
 export function formatItemAddress<K extends ItemKind>({ kind, address }: ItemAddress<K>): string {
-  return SYNTAX[kind].format(address)
+  return ITEM_ADDRESS_SYNTAX[kind].format(address)
 }
 
 /** `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or as much of it as the scope has. */
@@ -99,18 +102,18 @@ export function formatItemName(scope: ItemScope): string {
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
  */
 export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddress {
-  const program = findProgramNamed(text)
+  const program = findProgramByName(text)
   if (program !== undefined) return { kind: 'provider', address: program.address }
-  const full = namesHost(text) ? text : `${defaultHost}/${text}`
-  if (findKind(full) !== undefined) return parseFullAddress(full)
+  const full = addressIncludesHost(text) ? text : `${defaultHost}/${text}`
+  if (detectItemKind(full) !== undefined) return parseFullItemAddress(full)
   const forms = 'expected [HOST/]NAMESPACE/TYPE, or [HOST/]NAMESPACE/NAME/SYSTEM for a module'
   const reason = /:\/\/|\.git$/.test(text) ? `${forms}; a git repository is git::https://HOST/PATH` : forms
-  throw inputError('INVALID_ADDRESS', 'an address', text, reason)
+  throw createInvalidInputError('INVALID_ADDRESS', 'an address', text, reason)
 }
 
 /** True if the text of an address begins with a host, or implies one as the name of a program does. */
-export function namesHost(text: string): boolean {
-  if (findProgramNamed(text) !== undefined) return true
+export function addressIncludesHost(text: string): boolean {
+  if (findProgramByName(text) !== undefined) return true
   const parts = text.split('/', 5)
   // Only hosts have dots or colons, so three segments are never ambiguous.
   return parts.length === 4 || (parts.length === 3 && /[.:]/.test(parts[0] ?? ''))
@@ -120,6 +123,6 @@ export function namesHost(text: string): boolean {
  * Turns `ADDRESS@VERSION` into `ADDRESS VERSION`. Any other `@` stays, because it may end a password that error
  * messages must redact.
  */
-export function separateVersion(text: string): string {
+export function normalizeVersionSeparator(text: string): string {
   return text.replace(/^([^\s/:@]+(?:(?::\d+)?\/[^\s:@]+)?)@(?=v?\d[^/@]*$)/, '$1 ')
 }

@@ -1,27 +1,27 @@
 import {
-  CA_PLACEHOLDER,
-  type Client,
+  CA_PATH_PLACEHOLDER,
   type ClientConfigurationOptions,
   formatClientConfiguration,
-  TOKEN_VARIABLE,
+  type TerraformOrTofu,
+  TOKEN_ENV_VARIABLE,
 } from './client-configuration.ts'
-import { expandOnlyToken, listGitExports, TOKEN_MARK } from './git-client-configuration.ts'
-import type { GitHosts } from './git-rules.ts'
-import { GITHUB_SECRET, type JobSystem, POD_SECRET, SECRET_HINTS } from './job-system.ts'
+import { formatGitShellExports, shellEscapeExceptToken, TOKEN_SENTINEL } from './git-client-configuration.ts'
+import type { MirroredGitHosts } from './git-rules.ts'
+import { type CiSystem, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './job-system.ts'
 
 /** How a job authenticates: with a static token from its secrets, or with a JWT that its system issues. */
-export type JobCredentials = { readonly kind: 'token' } | { readonly kind: 'jwt'; readonly audience: string }
+export type CiJobCredentials = { readonly kind: 'token' } | { readonly kind: 'jwt'; readonly audience: string }
 
-export interface JobOptions extends Omit<ClientConfigurationOptions, 'token'> {
-  readonly system: JobSystem
-  readonly credentials: JobCredentials | undefined
+export interface CiJobOptions extends Omit<ClientConfigurationOptions, 'token'> {
+  readonly system: CiSystem
+  readonly credentials: CiJobCredentials | undefined
   /** The hosts that git also fetches through the mirror. */
-  readonly gitHosts: GitHosts
+  readonly gitHosts: MirroredGitHosts
   /** The mirror has a private certificate authority. */
   readonly hasPrivateCa: boolean
 }
 
-const TOOLS: Readonly<Record<Client, { readonly action: string; readonly image: string }>> = {
+const TOOLS: Readonly<Record<TerraformOrTofu, { readonly action: string; readonly image: string }>> = {
   terraform: { action: 'hashicorp/setup-terraform@v3', image: 'hashicorp/terraform:1.11' },
   // Since 1.10, OpenTofu supports its images only as a source to copy the program from.
   tofu: { action: 'opentofu/setup-opentofu@v1', image: 'YOUR_IMAGE_WITH_TOFU' },
@@ -29,9 +29,9 @@ const TOOLS: Readonly<Record<Client, { readonly action: string; readonly image: 
 const JWT_DIRECTORY = '/var/run/secrets/terramirror'
 
 /** A job that runs `init` through the mirror. It contains no secret: the job gets its token at run time. */
-export function formatJobConfiguration(options: JobOptions): string {
+export function formatCiJobYaml(options: CiJobOptions): string {
   const { system, credentials } = options
-  const hint = credentials?.kind === 'token' ? [SECRET_HINTS[system]] : []
+  const hint = credentials?.kind === 'token' ? [TOKEN_STORAGE_HINTS[system]] : []
   const format = { github: formatGitHubJob, gitlab: formatGitLabJob, pod: formatPod }[system]
   return `${[...hint, ...format(options)].join('\n')}\n`
 }
@@ -40,7 +40,7 @@ export function formatJobConfiguration(options: JobOptions): string {
  * Identities with the issuer and audience of the login are for people, so they are returned only if there are no
  * others.
  */
-export function listJobIdentities<Identity extends Readonly<Record<'name' | 'issuer' | 'audience', string>>>(auth: {
+export function listCiJobIdentities<Identity extends Readonly<Record<'name' | 'issuer' | 'audience', string>>>(auth: {
   readonly identities: readonly Identity[]
   readonly login?: { readonly identity: string } | undefined
 }): readonly Identity[] {
@@ -52,7 +52,7 @@ export function listJobIdentities<Identity extends Readonly<Record<'name' | 'iss
 }
 
 /** The audience that all identities share; `baseUrl` if there are none, and undefined if they differ. */
-export function findAudience(
+export function findCommonAudience(
   identities: readonly { readonly audience: string }[],
   baseUrl: string,
 ): string | undefined {
@@ -60,7 +60,7 @@ export function findAudience(
   return others.length === 0 ? first : undefined
 }
 
-function formatGitHubJob(options: JobOptions): string[] {
+function formatGitHubJob(options: CiJobOptions): string[] {
   const { client, credentials } = options
   const script = [
     ...(credentials?.kind === 'jwt' ? requestGitHubJwt(credentials.audience) : []),
@@ -78,7 +78,9 @@ function formatGitHubJob(options: JobOptions): string[] {
     `      - name: ${client} init`,
     // GitHub sets pipefail only for an explicit shell.
     '        shell: bash',
-    ...(credentials?.kind === 'token' ? ['        env:', `          ${TOKEN_VARIABLE}: ${GITHUB_SECRET}`] : []),
+    ...(credentials?.kind === 'token'
+      ? ['        env:', `          ${TOKEN_ENV_VARIABLE}: ${GITHUB_SECRET_EXPRESSION}`]
+      : []),
     '        run: |',
     ...indent(script, 10),
   ]
@@ -86,19 +88,19 @@ function formatGitHubJob(options: JobOptions): string[] {
 
 function requestGitHubJwt(audience: string): string[] {
   return [
-    `${TOKEN_VARIABLE}=$(curl -fsS --retry 3 -H "Authorization: Bearer $ACTIONS_ID_TOKEN_REQUEST_TOKEN" \\`,
+    `${TOKEN_ENV_VARIABLE}=$(curl -fsS --retry 3 -H "Authorization: Bearer $ACTIONS_ID_TOKEN_REQUEST_TOKEN" \\`,
     `  "$ACTIONS_ID_TOKEN_REQUEST_URL&audience=${encodeURIComponent(audience)}" | jq -er .value)`,
-    `echo "::add-mask::$${TOKEN_VARIABLE}"`,
+    `echo "::add-mask::$${TOKEN_ENV_VARIABLE}"`,
   ]
 }
 
-function formatGitLabJob(options: JobOptions): string[] {
+function formatGitLabJob(options: CiJobOptions): string[] {
   const { client, credentials } = options
   return [
     'init:',
     `  image: { name: "${TOOLS[client].image}", entrypoint: [""] }`,
     ...(credentials?.kind === 'jwt'
-      ? ['  id_tokens:', `    ${TOKEN_VARIABLE}: { aud: ${JSON.stringify(credentials.audience)} }`]
+      ? ['  id_tokens:', `    ${TOKEN_ENV_VARIABLE}: { aud: ${JSON.stringify(credentials.audience)} }`]
       : []),
     '  script:',
     '    - |',
@@ -106,9 +108,9 @@ function formatGitLabJob(options: JobOptions): string[] {
   ]
 }
 
-function formatPod(options: JobOptions): string[] {
+function formatPod(options: CiJobOptions): string[] {
   const { client, credentials } = options
-  const readJwt = credentials?.kind === 'jwt' ? [`${TOKEN_VARIABLE}=$(cat ${JWT_DIRECTORY}/token)`] : []
+  const readJwt = credentials?.kind === 'jwt' ? [`${TOKEN_ENV_VARIABLE}=$(cat ${JWT_DIRECTORY}/token)`] : []
   return [
     '# Part of the spec of a pod. Mount your .tf files at /workspace.',
     'containers:',
@@ -119,7 +121,7 @@ function formatPod(options: JobOptions): string[] {
     '    args:',
     '      - |',
     ...indent([...readJwt, ...formatScript(options)], 8),
-    ...(credentials?.kind === 'token' ? ['    env:', `      - ${POD_SECRET}`] : []),
+    ...(credentials?.kind === 'token' ? ['    env:', `      - ${POD_TOKEN_ENV_ENTRY}`] : []),
     ...(credentials?.kind === 'jwt' ? mountJwt(credentials.audience) : []),
   ]
 }
@@ -137,18 +139,18 @@ function mountJwt(audience: string): string[] {
 }
 
 /** The file has a private directory outside of the checkout, so that the token gets into no artifact or cache. */
-function formatScript(options: JobOptions, makeDirectory = 'mktemp -d'): string[] {
+function formatScript(options: CiJobOptions, makeDirectory = 'mktemp -d'): string[] {
   const { client, credentials, gitHosts: hosts, hasPrivateCa } = options
-  const token = credentials && TOKEN_MARK
-  const git = Object.keys(hosts).length === 0 ? [] : listGitExports({ ...options, hosts, token })
+  const token = credentials && TOKEN_SENTINEL
+  const git = Object.keys(hosts).length === 0 ? [] : formatGitShellExports({ ...options, hosts, token })
   return [
-    ...(credentials?.kind === 'token' ? [`: "\${${TOKEN_VARIABLE}:?is not among the secrets of this job}"`] : []),
+    ...(credentials?.kind === 'token' ? [`: "\${${TOKEN_ENV_VARIABLE}:?is not among the secrets of this job}"`] : []),
     `TF_CLI_CONFIG_FILE="$(${makeDirectory})/terramirror.tfrc"`,
     'cat > "$TF_CLI_CONFIG_FILE" <<END',
-    ...expandOnlyToken(formatClientConfiguration({ ...options, token }).trimEnd()).split('\n'),
+    ...shellEscapeExceptToken(formatClientConfiguration({ ...options, token }).trimEnd()).split('\n'),
     'END',
     'export TF_CLI_CONFIG_FILE',
-    ...(hasPrivateCa ? [`export SSL_CERT_FILE=${CA_PLACEHOLDER}`] : []),
+    ...(hasPrivateCa ? [`export SSL_CERT_FILE=${CA_PATH_PLACEHOLDER}`] : []),
     ...git,
     `${client} init`,
   ]

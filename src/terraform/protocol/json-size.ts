@@ -7,8 +7,8 @@ export interface JsonSize {
   readonly values: number
 }
 
-export const [QUOTE, COMMA, BACKSLASH] = [0x22, 0x2c, 0x5c]
-export const [OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = [0x5b, 0x5d, 0x7b, 0x7d]
+export const [QUOTE_BYTE, COMMA_BYTE, BACKSLASH_BYTE] = [0x22, 0x2c, 0x5c]
+export const [OPEN_ARRAY_BYTE, CLOSE_ARRAY_BYTE, OPEN_OBJECT_BYTE, CLOSE_OBJECT_BYTE] = [0x5b, 0x5d, 0x7b, 0x7d]
 
 /** Measures the first object or list of a text, without parsing or validating it. */
 export function measureJson(text: string): JsonSize {
@@ -17,14 +17,15 @@ export function measureJson(text: string): JsonSize {
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at)
     if (inString) {
-      if (code === BACKSLASH) at++
-      else if (code === QUOTE) inString = false
-    } else if (code === QUOTE) inString = true
-    else if (code === COMMA) values++
-    else if (code === OPEN_ARRAY || code === OPEN_OBJECT) {
+      if (code === BACKSLASH_BYTE) at++
+      else if (code === QUOTE_BYTE) inString = false
+    } else if (code === QUOTE_BYTE) inString = true
+    else if (code === COMMA_BYTE) values++
+    else if (code === OPEN_ARRAY_BYTE || code === OPEN_OBJECT_BYTE) {
       values++
       depth = Math.max(depth, ++level)
-    } else if ((code === CLOSE_ARRAY || code === CLOSE_OBJECT) && --level <= 0) return { end: at + 1, depth, values }
+    } else if ((code === CLOSE_ARRAY_BYTE || code === CLOSE_OBJECT_BYTE) && --level <= 0)
+      return { end: at + 1, depth, values }
   }
   return { end: text.length, depth, values }
 }

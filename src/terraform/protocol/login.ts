@@ -2,29 +2,29 @@ import { z } from 'zod'
 import type { JsonObject } from '../../base/json.ts'
 
 /** Where a mirror serves its login settings to anyone, below its base URL. */
-export const LOGIN_PATH = 'v1/login'
+export const LOGIN_SETTINGS_PATH = 'v1/login'
 
 /** The scope that requests a refresh token. */
-export const OFFLINE_SCOPE = 'offline_access'
+export const OFFLINE_ACCESS_SCOPE = 'offline_access'
 
 /** How far the clock of an issuer may be off. */
 export const CLOCK_SKEW_SECONDS = 60
 
 /** Part of the message for a JWT whose identity depends on a claim that it omits. `doctor` looks for it. */
-export const CLAIM_LEFT_OUT = 'its issuer left out the claim'
+export const OMITTED_CLAIM_MESSAGE = 'its issuer left out the claim'
 
 /** Parts of the message for a JWT that certainly has no identity. `terramirror login` looks for them. */
-export const NO_MATCH = {
+export const IDENTITY_MISMATCH_MESSAGES = {
   claims: 'its claims match no identity',
   audience: 'it was issued for another audience',
   issuer: 'its issuer is not configured here',
 }
 
 /** Precedes the identity's `[INDEX]` in the message for a verified JWT. `terramirror login` reads that index. */
-export const MISSPELLED = 'its audience or issuer is spelled differently in auth.identities'
+export const MISSPELLED_CLAIM_MESSAGE = 'its audience or issuer is spelled differently in auth.identities'
 
 /** True if the claim `aud` or `iss` has the expected value, apart from case, scheme, `:443` and a final slash. */
-export function resembles(claim: unknown, expected: string): boolean {
+export function claimMatchesLoosely(claim: unknown, expected: string): boolean {
   const plain = (url: string) => url.toLowerCase().replace(/^https?:\/\/|(?::443)?\/?$/g, '')
   return [claim].flat().some((each) => typeof each === 'string' && plain(each) === plain(expected))
 }
@@ -53,7 +53,7 @@ export const LoginEndpoints = z.object({
 export type LoginEndpoints = z.infer<typeof LoginEndpoints>
 
 /** The `login.v1` entry of service discovery, for `terraform login` and `tofu login`. */
-export function loginService(settings: LoginSettings, endpoints: LoginEndpoints): JsonObject {
+export function buildLoginDiscoveryEntry(settings: LoginSettings, endpoints: LoginEndpoints): JsonObject {
   const [first, last] = settings.ports
   const authz = new URL(endpoints.authorization_endpoint)
   for (const [name, value] of Object.entries(settings.parameters)) authz.searchParams.set(name, value)
@@ -63,7 +63,7 @@ export function loginService(settings: LoginSettings, endpoints: LoginEndpoints)
     authz: authz.href,
     token: endpoints.token_endpoint,
     // These clients discard a refresh token.
-    scopes: settings.scopes.filter((scope) => scope !== OFFLINE_SCOPE),
+    scopes: settings.scopes.filter((scope) => scope !== OFFLINE_ACCESS_SCOPE),
     // They never use the upper bound.
     ports: [first, last + 1],
   }

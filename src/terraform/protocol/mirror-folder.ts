@@ -1,5 +1,5 @@
-import { formatPlatform, type Platform, parsePlatformName } from './platform.ts'
-import { findProviderAddress, formatProviderAddress, type ProviderAddress } from './provider-address.ts'
+import { formatPlatform, type Platform, tryParsePlatform } from './platform.ts'
+import { asCanonicalProviderAddress, formatProviderAddress, type ProviderAddress } from './provider-address.ts'
 import { parseVersion, type Version } from './versions/version.ts'
 
 /**
@@ -16,22 +16,22 @@ export interface MirrorDirectoryArchive {
 }
 
 /** The name of the archive, without its directory. */
-export function mirrorFileName({ address, version, platform }: MirrorDirectoryArchive): string {
+export function formatProviderZipName({ address, version, platform }: MirrorDirectoryArchive): string {
   return `terraform-provider-${address.type}_${version}_${formatPlatform(platform)}.zip`
 }
 
-export function mirrorFolderPath(archive: MirrorDirectoryArchive): string {
-  return `${formatProviderAddress(archive.address)}/${mirrorFileName(archive)}`
+export function formatMirrorDirectoryPath(archive: MirrorDirectoryArchive): string {
+  return `${formatProviderAddress(archive.address)}/${formatProviderZipName(archive)}`
 }
 
 /** The inverse of `formatMirrorDirectoryPath`. Returns undefined for any other path. */
-export function parseMirrorFolderPath(path: string): MirrorDirectoryArchive | undefined {
+export function parseMirrorDirectoryPath(path: string): MirrorDirectoryArchive | undefined {
   const [filename = '', type = '', namespace = '', hostname = '', ...rest] = path.split('/').reverse()
   const [prefix, versionName = '', os, arch, ...more] = filename.replace(/\.zip$/, '').split('_')
   if (rest.length > 0 || more.length > 0 || prefix !== `terraform-provider-${type}`) return undefined
-  const address = findProviderAddress({ hostname, namespace, type })
+  const address = asCanonicalProviderAddress({ hostname, namespace, type })
   const version = parseVersion(versionName)
-  const platform = parsePlatformName(`${os}_${arch}`)
+  const platform = tryParsePlatform(`${os}_${arch}`)
   if (address === undefined || version === undefined || platform === undefined) return undefined
-  return mirrorFolderPath({ address, version, platform }) === path ? { address, version, platform } : undefined
+  return formatMirrorDirectoryPath({ address, version, platform }) === path ? { address, version, platform } : undefined
 }

@@ -1,22 +1,24 @@
-import { comparePrecedence, type Version } from './versions/version.ts'
-import { lowestMatching, type VersionConstraint } from './versions/version-constraint.ts'
+import { compareVersionPrecedence, type Version } from './versions/version.ts'
+import { lowestPossibleVersion, type VersionConstraint } from './versions/version-constraint.ts'
 
 /**
  * `ADDRESS?version=CONSTRAINT&platform=OS_ARCH` below this path reports what a failed `init` needed. The status is 200
  * if the mirror can serve that to the caller. Otherwise, the error explains why not. Each `hash` parameter is a hash
  * from the lock file.
  */
-export const EXPLAIN_PATH = 'v1/client/explain/'
+export const EXPLAIN_VERSION_PATH = 'v1/client/explain/'
 
 /** The same for `?repository=git::https://HOST/PATH&ref=REF`. */
-export const EXPLAIN_REF_PATH = 'v1/client/explain-ref'
+export const EXPLAIN_GIT_REF_PATH = 'v1/client/explain-ref'
 
 const NEIGHBORS = 2
 
 /** Names the versions that are closest to a constraint that none of them satisfies. `versions` are ascending. */
-export function nameNearestVersions(versions: readonly Version[], constraint: VersionConstraint): string {
-  const lowest = lowestMatching(constraint)
-  const below = versions.filter((version) => lowest === undefined || comparePrecedence(version, lowest) < 0).length
+export function formatNearestVersions(versions: readonly Version[], constraint: VersionConstraint): string {
+  const lowest = lowestPossibleVersion(constraint)
+  const below = versions.filter(
+    (version) => lowest === undefined || compareVersionPrecedence(version, lowest) < 0,
+  ).length
   const nearest = versions.slice(Math.max(0, below - NEIGHBORS), below + NEIGHBORS)
   const others = versions.length > nearest.length ? [`${versions.length - nearest.length} more`] : []
   return new Intl.ListFormat('en').format([...nearest, ...others]) || 'no version'

@@ -1,4 +1,4 @@
-import { inputError, type MirrorError, unlessInvalid } from '../../base/errors.ts'
+import { createInvalidInputError, type MirrorError, parseOrUndefined } from '../../base/errors.ts'
 import { type Hostname, parseHostname } from './hostname.ts'
 
 /**
@@ -14,7 +14,7 @@ export interface ModuleAddress {
 }
 
 /** The parts of a path, percent-decoded. */
-export type ModuleAddressParts = { readonly [K in keyof ModuleAddress]: string }
+export type ModuleAddressSegments = { readonly [K in keyof ModuleAddress]: string }
 
 const MAX_PART_LENGTH = 64
 /** Terraform's grammar for a namespace or name of a registry module (`terraform-registry-address`). */
@@ -25,7 +25,7 @@ const TARGET_SYSTEM = /^[0-9a-z]{1,64}$/
  * Parses the four parts of a module's address by Terraform's grammar.
  * @throws MirrorError `HOSTILE_INPUT` (also for every bad host), `INVALID_ADDRESS`
  */
-export function parseModuleAddress(parts: ModuleAddressParts): ModuleAddress {
+export function parseModuleAddress(parts: ModuleAddressSegments): ModuleAddress {
   const hostname = parseHostname(parts.hostname)
   return {
     hostname,
@@ -48,8 +48,8 @@ export function parseModuleAddressText(text: string): ModuleAddress {
 }
 
 /** The address with exactly these parts, as in records. Undefined if they are not a valid address in canonical form. */
-export function findModuleAddress(parts: ModuleAddressParts): ModuleAddress | undefined {
-  return unlessInvalid(() => {
+export function asCanonicalModuleAddress(parts: ModuleAddressSegments): ModuleAddress | undefined {
+  return parseOrUndefined(() => {
     const address = parseModuleAddress(parts)
     return address.hostname === parts.hostname ? address : undefined
   })
@@ -74,9 +74,9 @@ function parsePart(what: string, text: string, grammar: RegExp): string {
 }
 
 function hostileInputError(text: string, reason: string): MirrorError {
-  return inputError('HOSTILE_INPUT', 'a module address', text, reason)
+  return createInvalidInputError('HOSTILE_INPUT', 'a module address', text, reason)
 }
 
 function invalid(text: string, reason: string): MirrorError {
-  return inputError('INVALID_ADDRESS', 'a module address', text, reason)
+  return createInvalidInputError('INVALID_ADDRESS', 'a module address', text, reason)
 }

@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { withoutLogin } from '../../base/net/basic-login.ts'
+import { stripUrlLogin } from '../../base/net/basic-login.ts'
 
 export interface ArchiveDigest {
   readonly algorithm: 'md5' | 'sha1' | 'sha256' | 'sha512'
@@ -8,7 +8,7 @@ export interface ArchiveDigest {
 }
 
 /** The parameter `checksum` of a source: a digest, or the URL of a file that lists digests. */
-export type SourceChecksum = ArchiveDigest | { readonly listedIn: URL }
+export type ModuleSourceChecksum = ArchiveDigest | { readonly listedIn: URL }
 
 const ALGORITHMS_BY_LENGTH: ReadonlyMap<number, ArchiveDigest['algorithm']> = new Map([
   [32, 'md5'],
@@ -18,15 +18,15 @@ const ALGORITHMS_BY_LENGTH: ReadonlyMap<number, ArchiveDigest['algorithm']> = ne
 ])
 
 /** Reads the decoded `sha256:HEX`, `HEX` or `file:URL`. Undefined for everything else. */
-export function parseSourceChecksum(text: string): SourceChecksum | undefined {
+export function parseSourceChecksum(text: string): ModuleSourceChecksum | undefined {
   if (!text.startsWith('file:')) return parseDigest(text)
   const url = URL.parse(text.slice('file:'.length))
   if (url === null || !/^https?:$/.test(url.protocol)) return undefined
-  return { listedIn: withoutLogin(url) }
+  return { listedIn: stripUrlLogin(url) }
 }
 
 /** Formats the value of the parameter, with escapes. */
-export function formatSourceChecksum(checksum: SourceChecksum): string {
+export function formatSourceChecksum(checksum: ModuleSourceChecksum): string {
   return 'hex' in checksum
     ? `${checksum.algorithm}:${checksum.hex}`
     : `file:${encodeURIComponent(checksum.listedIn.href)}`
@@ -36,7 +36,7 @@ export function formatSourceChecksum(checksum: SourceChecksum): string {
  * As in clients, a line is `HEX`, `HEX NAME` or `SHA256 (NAME) = HEX`, and the name may have a path. The first matching
  * line wins.
  */
-export function findListedDigest(
+export function findDigestInChecksumFile(
   list: string,
   { listedIn, archive }: { listedIn: URL; archive: URL },
 ): ArchiveDigest | undefined {

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
-import { goField, parseJsonObject } from '../../base/json.ts'
-import { findLogin, withoutLogin } from '../../base/net/basic-login.ts'
+import { getFieldIgnoringCase, parseJsonObject } from '../../base/json.ts'
+import { findUrlLogin, stripUrlLogin } from '../../base/net/basic-login.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import { parseRemoteSource, type RemoteModuleSource } from './module-source.ts'
+import { parseRemoteModuleSource, type RemoteModuleSource } from './module-source.ts'
 
 /** The parts of the response of an origin's `download` endpoint that can name a location. */
 export interface ModuleDownloadResponse {
@@ -16,7 +16,7 @@ export interface ModuleDownloadResponse {
 }
 
 /** Where the files of one module version are. */
-export interface ModuleLocation {
+export interface ModuleDownloadLocation {
   readonly source: RemoteModuleSource
   /** The archive request must carry the origin's token (OpenTofu's `use_registry_credentials`). */
   readonly withOriginToken: boolean
@@ -34,13 +34,13 @@ export interface ModuleLocation {
  * location is a plain archive URL, including any `//` and parameters.
  * @throws MirrorError `UPSTREAM_INVALID` if there is no location; `MODULE_SOURCE_REFUSED`
  */
-export function parseModuleLocation(response: ModuleDownloadResponse): ModuleLocation {
+export function parseModuleLocation(response: ModuleDownloadResponse): ModuleDownloadLocation {
   const document = (response.status === 200 ? parseJsonObject(response.body) : undefined) ?? {}
-  const inBody = goField(document, 'location')
+  const inBody = getFieldIgnoringCase(document, 'location')
   const declared = typeof inBody === 'string' && inBody !== '' ? inBody : undefined
   const location = declared ?? decodeHeader(response.header)
   if (location === undefined || location === '') throw noLocation(response.endpoint)
-  const useCredentials = declared === undefined ? undefined : goField(document, 'use_registry_credentials')
+  const useCredentials = declared === undefined ? undefined : getFieldIgnoringCase(document, 'use_registry_credentials')
   const withOriginToken = useCredentials === true
   const source = typeof useCredentials === 'boolean' ? parseArchiveUrl(location, response.endpoint) : undefined
   if (source !== undefined) return { source, withOriginToken, isArchive: true }
@@ -48,7 +48,7 @@ export function parseModuleLocation(response: ModuleDownloadResponse): ModuleLoc
 }
 
 /** The page at a location without the suffix of an archive. */
-export interface LocationPage {
+export interface TerraformGetPage {
   readonly url: URL
   /** The header `X-Terraform-Get`. */
   readonly header: string | undefined
@@ -60,7 +60,7 @@ export interface LocationPage {
  * neither.
  * @throws MirrorError `MODULE_SOURCE_REFUSED`
  */
-export function findPageLocation({ url, header, body }: LocationPage): ModuleLocation | undefined {
+export function findTerraformGetLocation({ url, header, body }: TerraformGetPage): ModuleDownloadLocation | undefined {
   const location = decodeHeader(header) || findMetaLocation(body.toString('utf8'))
   return location ? { ...parseLocation(location, url), withOriginToken: false } : undefined
 }
@@ -70,18 +70,18 @@ function decodeHeader(value: string | undefined): string | undefined {
   return value && Buffer.from(value, 'latin1').toString('utf8').trim()
 }
 
-function parseLocation(location: string, base: URL): Pick<ModuleLocation, 'source' | 'isArchive'> {
-  const source = parseRemoteSource(resolveLocation(location, base))
+function parseLocation(location: string, base: URL): Pick<ModuleDownloadLocation, 'source' | 'isArchive'> {
+  const source = parseRemoteModuleSource(resolveLocation(location, base))
   return { source, isArchive: source.kind === 'http-archive' && source.format !== undefined }
 }
 
 function parseArchiveUrl(location: string, endpoint: URL): RemoteModuleSource | undefined {
-  const url = URL.parse(location, withoutLogin(endpoint))
+  const url = URL.parse(location, stripUrlLogin(endpoint))
   if (url === null || !/^https?:$/.test(url.protocol)) return undefined
-  const login = findLogin(url)
+  const login = findUrlLogin(url)
   return {
     kind: 'http-archive',
-    url: withoutLogin(url),
+    url: stripUrlLogin(url),
     format: undefined,
     checksum: undefined,
     subfolder: '',
@@ -107,7 +107,7 @@ function readAttribute(attributes: string, name: string): string | undefined {
 function resolveLocation(location: string, endpoint: URL): string {
   if (!/^(?:\/|\.\.?\/)/.test(location)) return location
   // The endpoint may contain our user name and password, which do not belong to the location.
-  return URL.parse(location, withoutLogin(endpoint))?.href ?? location
+  return URL.parse(location, stripUrlLogin(endpoint))?.href ?? location
 }
 
 function noLocation(endpoint: URL): MirrorError<'UPSTREAM_INVALID'> {

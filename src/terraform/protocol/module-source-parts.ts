@@ -2,7 +2,7 @@
  * A module source as go-getter splits it: `git::https://host/repo.git//sub/directory?ref=v1`. Escapes are neither
  * decoded nor added.
  */
-export interface SourceParts {
+export interface ModuleSourceComponents {
   /** The part before `::` in lower case; undefined without one. */
   readonly getter: string | undefined
   /** Without query and subdirectory. */
@@ -32,7 +32,7 @@ const SCP_STYLE = /^([A-Za-z0-9._~-]+)@([A-Za-z0-9._-]+):(?!\/\/)\/?(.+)$/s
  * Expands short forms such as `github.com/a/b//c` and `git@github.com:a/b.git` to git URLs. Also finds a subdirectory
  * after a git ref (`?ref=v1//sub`), because no ref may contain `//`.
  */
-export function splitSource(text: string): SourceParts {
+export function splitModuleSource(text: string): ModuleSourceComponents {
   const [, forced, rest = text] = FORCED_GETTER.exec(text) ?? []
   const { location, subfolder, query } = splitLocation(rest)
   const expanded = expandShortForm(location)
@@ -46,7 +46,7 @@ export function splitSource(text: string): SourceParts {
 }
 
 /** The inverse of `splitModuleSource`. */
-export function joinSource({ getter, location, subfolder, query }: SourceParts): string {
+export function joinModuleSource({ getter, location, subfolder, query }: ModuleSourceComponents): string {
   const parameters = query.map(({ text }) => text).join('&')
   return [
     getter === undefined ? '' : `${getter}::`,
@@ -57,40 +57,42 @@ export function joinSource({ getter, location, subfolder, query }: SourceParts):
 }
 
 /** Splits a query without its question mark. */
-export function splitQuery(text: string): QueryParameter[] {
+export function splitQueryString(text: string): QueryParameter[] {
   return text
     .split('&')
     .filter((part) => part !== '')
-    .map(splitParameter)
+    .map(splitQueryParameter)
 }
 
 /** Splits `name=value`. */
-export function splitParameter(text: string): QueryParameter {
+export function splitQueryParameter(text: string): QueryParameter {
   const { before: name, after: value } = splitAt(text, '=')
   return { name, value, text }
 }
 
-function splitLocation(text: string): Pick<SourceParts, 'location' | 'subfolder' | 'query'> {
+function splitLocation(text: string): Pick<ModuleSourceComponents, 'location' | 'subfolder' | 'query'> {
   const { before: path, after } = splitAt(text, '?')
-  const query = splitQuery(after)
+  const query = splitQueryString(after)
   const scheme = path.indexOf('://')
   const slashes = path.indexOf('//', scheme < 0 ? 0 : scheme + '://'.length)
   if (slashes < 0) return { location: path, subfolder: '', query }
   return { location: path.slice(0, slashes), subfolder: path.slice(slashes + 2), query }
 }
 
-function splitRef(parts: SourceParts): SourceParts {
+function splitRef(parts: ModuleSourceComponents): ModuleSourceComponents {
   const last = parts.query.at(-1)
   const slashes = last?.name === 'ref' ? last.value.indexOf('//') : -1
   if (last === undefined || slashes < 0) return parts
   return {
     ...parts,
     subfolder: last.value.slice(slashes + 2),
-    query: [...parts.query.slice(0, -1), splitParameter(`ref=${last.value.slice(0, slashes)}`)],
+    query: [...parts.query.slice(0, -1), splitQueryParameter(`ref=${last.value.slice(0, slashes)}`)],
   }
 }
 
-function expandShortForm(location: string): Pick<SourceParts, 'getter' | 'location' | 'subfolder'> | undefined {
+function expandShortForm(
+  location: string,
+): Pick<ModuleSourceComponents, 'getter' | 'location' | 'subfolder'> | undefined {
   const scp = SCP_STYLE.exec(location)
   if (scp !== null) {
     const [, user, host, path] = scp

@@ -1,23 +1,23 @@
 import { posix } from 'node:path'
-import { attempt, MirrorError } from '../../base/errors.ts'
-import { type BasicLogin, findLogin, withoutLogin } from '../../base/net/basic-login.ts'
+import { MirrorError, tryOrUndefined } from '../../base/errors.ts'
+import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from '../../base/net/basic-login.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddress } from './module-address.ts'
-import { formatSourceChecksum, parseSourceChecksum, type SourceChecksum } from './module-checksum.ts'
+import { formatSourceChecksum, type ModuleSourceChecksum, parseSourceChecksum } from './module-checksum.ts'
 import {
-  joinSource,
+  joinModuleSource,
+  type ModuleSourceComponents,
   type QueryParameter,
-  type SourceParts,
-  splitParameter,
-  splitQuery,
-  splitSource,
+  splitModuleSource,
+  splitQueryParameter,
+  splitQueryString,
 } from './module-source-parts.ts'
 
 /** Archive formats that clients unpack. */
 export type ArchiveFormat = 'zip' | 'tar' | 'tar.gz' | 'tar.bz2' | 'tar.xz' | 'tar.zst'
 
-export interface GitSource {
+export interface GitModuleSource {
   readonly kind: 'git'
   /** `https:`, `ssh:` or (for tests) `file:`; without query, fragment and password. */
   readonly url: URL
@@ -25,7 +25,7 @@ export interface GitSource {
   readonly ref: string | undefined
   /** Path below the root, as written; empty for the root. */
   readonly subfolder: string
-  readonly login: BasicLogin | undefined
+  readonly login: BasicAuthLogin | undefined
 }
 
 /** An archive at an https URL. */
@@ -35,17 +35,17 @@ export interface HttpArchiveSource {
   readonly url: URL
   /** From `archive=`, else from the suffix of the path. Undefined if only the content can tell. */
   readonly format: ArchiveFormat | undefined
-  readonly checksum: SourceChecksum | undefined
+  readonly checksum: ModuleSourceChecksum | undefined
   /** The path below the root, as written, or empty. A leading `*` stands for the only top-level directory. */
   readonly subfolder: string
-  readonly login: BasicLogin | undefined
+  readonly login: BasicAuthLogin | undefined
 }
 
 /** Where a module's files come from. */
-export type RemoteModuleSource = GitSource | HttpArchiveSource
+export type RemoteModuleSource = GitModuleSource | HttpArchiveSource
 
 /** The possible values of `source` in a module block. */
-export type ModuleSource =
+export type ParsedModuleSource =
   | RemoteModuleSource
   | { readonly kind: 'registry'; readonly address: ModuleAddress; readonly subfolder: string }
   | { readonly kind: 'local'; readonly path: string }
@@ -77,23 +77,23 @@ const INVALID_REF = /[\p{Cc} ~^:?*[\\]|\.\.|@\{|\/\/|^[-/.]|[/.]$|\/\.|\.lock(?:
  * `registry` is the host of registry addresses without one.
  * @throws MirrorError `MODULE_SOURCE_REFUSED`, with the scheme, for sources that this mirror does not fetch
  */
-export function parseModuleSource(text: string, registry: Hostname = DEFAULT_REGISTRIES.terraform): ModuleSource {
+export function parseModuleSource(text: string, registry: Hostname = DEFAULT_REGISTRIES.terraform): ParsedModuleSource {
   if (/^\.\.?(?:[/\\]|$)/.test(text)) return { kind: 'local', path: text.replaceAll('\\', '/') }
-  return parseRegistrySource(text, registry) ?? parseRemoteSource(text)
+  return parseRegistrySource(text, registry) ?? parseRemoteModuleSource(text)
 }
 
 /**
  * Parses the address of a git repository or an archive. Accepts plain http, which the origin's rules check later.
  * @throws MirrorError `MODULE_SOURCE_REFUSED`
  */
-export function parseRemoteSource(text: string): RemoteModuleSource {
-  if (text.length > MAX_LENGTH) throw refusedSource('', `it is longer than ${MAX_LENGTH} characters`)
-  if (/[\p{Cc}\\]/u.test(text)) throw refusedSource('', 'it contains control characters or backslashes')
+export function parseRemoteModuleSource(text: string): RemoteModuleSource {
+  if (text.length > MAX_LENGTH) throw rejectedSourceError('', `it is longer than ${MAX_LENGTH} characters`)
+  if (/[\p{Cc}\\]/u.test(text)) throw rejectedSourceError('', 'it contains control characters or backslashes')
   // Clients ignore fragments.
   const [withoutFragment = ''] = text.split('#', 1)
-  const parts = splitSource(withoutFragment)
+  const parts = splitModuleSource(withoutFragment)
   const url = parts.location.includes('://') ? URL.parse(parts.location) : null
-  if (url === null) throw refusedSource('', 'it is neither a URL nor a short form that clients support')
+  if (url === null) throw rejectedSourceError('', 'it is neither a URL nor a short form that clients support')
   const scheme = parts.getter ?? url.protocol.slice(0, -1)
   if (scheme === 'git' && parts.getter === 'git') return gitSource(parts, url)
   if (scheme !== 'https' && scheme !== 'http') throw unsupported(scheme)
@@ -102,18 +102,18 @@ export function parseRemoteSource(text: string): RemoteModuleSource {
 }
 
 /** Formats a source so that parsing the text gives the same source, but without a login. */
-export function formatModuleSource(source: ModuleSource): string {
+export function formatModuleSource(source: ParsedModuleSource): string {
   switch (source.kind) {
     case 'local':
       return source.path
     case 'registry':
       return formatModuleAddress(source.address) + (source.subfolder === '' ? '' : `//${source.subfolder}`)
     case 'git':
-      return joinSource({
+      return joinModuleSource({
         getter: 'git',
         location: source.url.href,
         subfolder: source.subfolder,
-        query: source.ref === undefined ? [] : [splitParameter(`ref=${encodeURIComponent(source.ref)}`)],
+        query: source.ref === undefined ? [] : [splitQueryParameter(`ref=${encodeURIComponent(source.ref)}`)],
       })
     case 'http-archive':
       return formatArchiveSource(source)
@@ -124,20 +124,20 @@ function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSo
   const location = new URL(url)
   location.search = ''
   const implied = formatBySuffix(url.pathname)
-  return joinSource({
+  return joinModuleSource({
     getter: undefined,
     location: location.href,
     subfolder,
     query: [
-      ...splitQuery(url.search.slice(1)),
-      ...(format === implied ? [] : [splitParameter(`archive=${format ?? false}`)]),
-      ...(checksum === undefined ? [] : [splitParameter(`checksum=${formatSourceChecksum(checksum)}`)]),
+      ...splitQueryString(url.search.slice(1)),
+      ...(format === implied ? [] : [splitQueryParameter(`archive=${format ?? false}`)]),
+      ...(checksum === undefined ? [] : [splitQueryParameter(`checksum=${formatSourceChecksum(checksum)}`)]),
     ],
   })
 }
 
 /** Returns undefined if clients do not treat the text as a registry address. */
-export function parseRegistrySource(text: string, registry: Hostname): ModuleSource | undefined {
+export function parseRegistrySource(text: string, registry: Hostname): ParsedModuleSource | undefined {
   const [address = '', ...directories] = text.split('//')
   const parts = address.split('/')
   if (parts.length === 3) parts.unshift(registry)
@@ -152,23 +152,23 @@ export function parseRegistrySource(text: string, registry: Hostname): ModuleSou
   }
 }
 
-function gitSource({ query, subfolder }: SourceParts, url: URL): GitSource {
+function gitSource({ query, subfolder }: ModuleSourceComponents, url: URL): GitModuleSource {
   const ref = parseRef(parameter(query, 'ref'))
   if (parameter(query, 'sshkey') !== '')
-    throw refusedSource('git', 'it contains a private key; keys go in `hosts` in the configuration')
+    throw rejectedSourceError('git', 'it contains a private key; keys go in `hosts` in the configuration')
   if (parameter(query, 'checksum') !== '')
-    throw refusedSource('git', 'git repositories have no checksum; name a commit instead')
+    throw rejectedSourceError('git', 'git repositories have no checksum; name a commit instead')
   if (query.some(({ name }) => !GIT_PARAMETERS.includes(name)))
-    throw refusedSource('git', 'it has an unknown parameter')
+    throw rejectedSourceError('git', 'it has an unknown parameter')
   if (!['https:', 'http:', 'ssh:', 'file:'].includes(url.protocol))
     throw unsupported(`git::${url.protocol.slice(0, -1)}`)
   if (url.hostname.startsWith('-') || url.username.startsWith('-'))
-    throw refusedSource('git', 'a name starts with a dash')
-  const repository = withoutLogin(url)
+    throw rejectedSourceError('git', 'a name starts with a dash')
+  const repository = stripUrlLogin(url)
   repository.search = ''
   const isSsh = url.protocol === 'ssh:'
   if (isSsh) repository.username = url.username
-  const login = isSsh ? undefined : findLogin(url)
+  const login = isSsh ? undefined : findUrlLogin(url)
   return { kind: 'git', url: repository, ref, subfolder: parseSubdirectory(subfolder, 'git'), login }
 }
 
@@ -178,7 +178,7 @@ function parseRef(value: string): string | undefined {
   const ref = decode(value)?.replace(/\^(?:0|\{(?:commit)?\})$/, '')
   if (ref === '') return undefined
   if (ref === undefined || ref.length > 255 || INVALID_REF.test(ref))
-    throw refusedSource('git', 'its ref is not valid in git')
+    throw rejectedSourceError('git', 'its ref is not valid in git')
   return /^[0-9a-f]{40}$/i.test(ref) ? ref.toLowerCase() : ref
 }
 
@@ -186,7 +186,7 @@ function parseRef(value: string): string | undefined {
  * Clients resolve a ref in a fresh clone, where `origin/main` is the branch `main`. Returns the repository's own name
  * for such a ref (`refs/heads/main`, `HEAD`), or undefined for other refs.
  */
-export function findRemoteRef(ref: string): string | undefined {
+export function resolveRemoteTrackingRef(ref: string): string | undefined {
   const [, branch] = /^(?:(?:(?:refs\/)?remotes\/)?origin\/|(?=HEAD$))(.+)$/.exec(ref) ?? []
   return branch === undefined || branch === 'HEAD' ? branch : `refs/heads/${branch}`
 }
@@ -196,28 +196,28 @@ function parameter(query: readonly QueryParameter[], name: string): string {
   return query.find((each) => each.name === name)?.value ?? ''
 }
 
-function archiveSource(parts: SourceParts, url: URL): HttpArchiveSource {
+function archiveSource(parts: ModuleSourceComponents, url: URL): HttpArchiveSource {
   const scheme = url.protocol.slice(0, -1)
   const [archive, declared] = [parameter(parts.query, 'archive'), parameter(parts.query, 'checksum')]
   // With `archive=false` or an unknown format, clients treat the URL as a page.
   const format = archive === '' ? formatBySuffix(url.pathname) : FORMATS.find(([suffix]) => suffix === archive)?.[1]
   const checksum = declared === '' ? undefined : parseChecksum(declared, scheme)
   const kept = parts.query.filter(({ name }) => name !== 'archive' && name !== 'checksum')
-  const location = withoutLogin(url)
+  const location = stripUrlLogin(url)
   location.search = kept.map(({ text }) => text).join('&')
   const subfolder = parseSubdirectory(parts.subfolder, scheme)
-  return { kind: 'http-archive', url: location, format, checksum, subfolder, login: findLogin(url) }
+  return { kind: 'http-archive', url: location, format, checksum, subfolder, login: findUrlLogin(url) }
 }
 
 function formatBySuffix(pathname: string): ArchiveFormat | undefined {
   return FORMATS.find(([suffix]) => pathname.endsWith(`.${suffix}`))?.[1]
 }
 
-function parseChecksum(value: string, scheme: string): SourceChecksum {
+function parseChecksum(value: string, scheme: string): ModuleSourceChecksum {
   const checksum = parseSourceChecksum(decode(value) ?? '')
   if (checksum !== undefined) return checksum
   const forms = '`sha256:` and 64 hexadecimal digits, or `file:` and the URL of a checksum file'
-  throw refusedSource(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
+  throw rejectedSourceError(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
 }
 
 /** Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`. */
@@ -226,10 +226,10 @@ function parseSubdirectory(text: string, scheme: string): string {
     .normalize(`./${text}`)
     .split('/')
     .filter((part) => part !== '' && part !== '.')
-  if (parts.includes('..')) throw refusedSource(scheme, 'its subdirectory is outside the package')
+  if (parts.includes('..')) throw rejectedSourceError(scheme, 'its subdirectory is outside the package')
   const isArchive = scheme === 'https' || scheme === 'http'
   if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
-    throw refusedSource(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
+    throw rejectedSourceError(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
   return parts.join('/')
 }
 
@@ -237,20 +237,27 @@ function parseSubdirectory(text: string, scheme: string): string {
  * Escapes a subdirectory for a relative location. Clients percent-encode spaces and similar characters there, and then
  * look for a directory with the encoded name. Existing escapes stay as they are.
  */
-export function escapeSubfolder(subdirectory: string): string {
+export function escapeSubdirectory(subdirectory: string): string {
   return subdirectory.replace(/%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9._~!$&'()+,;=:@/%-]/gu, encodeURIComponent)
 }
 
 function decode(value: string): string | undefined {
-  return attempt(() => decodeURIComponent(value))
+  return tryOrUndefined(() => decodeURIComponent(value))
 }
 
 function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {
-  return refusedSource(scheme, 'this mirror fetches modules from git repositories (https, ssh) and https archives only')
+  return rejectedSourceError(
+    scheme,
+    'this mirror fetches modules from git repositories (https, ssh) and https archives only',
+  )
 }
 
 /** Shows only the scheme of the source, because the rest may contain a token. */
-export function refusedSource(scheme: string, reason: string, cause?: unknown): MirrorError<'MODULE_SOURCE_REFUSED'> {
+export function rejectedSourceError(
+  scheme: string,
+  reason: string,
+  cause?: unknown,
+): MirrorError<'MODULE_SOURCE_REFUSED'> {
   const what = scheme === '' ? 'the module source is rejected' : `the module source (${scheme}) is rejected`
   return new MirrorError('MODULE_SOURCE_REFUSED', `${what}: ${reason}`, { scheme, reason }, cause)
 }

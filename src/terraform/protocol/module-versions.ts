@@ -1,9 +1,9 @@
-import { goField, isJsonObject, type JsonObject, type JsonValue } from '../../base/json.ts'
+import { getFieldIgnoringCase, isJsonObject, type JsonObject, type JsonValue } from '../../base/json.ts'
 import {
-  notAVersionList,
-  quoteSpelling,
+  invalidVersionListError,
+  quoteVersionForLog,
   readPublishedAt,
-  shortenProblems,
+  truncateProblemList,
   type VersionListSource,
 } from './version-list.ts'
 import { parseModuleVersion, sortByVersion, type Version } from './versions/version.ts'
@@ -21,7 +21,7 @@ export interface ListedModuleVersion {
  * An origin's versions of a module: canonical, unique and ascending. Versions of equal precedence (`1.0.0+b`,
  * `1.0.0+a`) keep the origin's order, because clients install the first of them.
  */
-export interface ModuleVersions {
+export interface ModuleVersionList {
   readonly versions: readonly ListedModuleVersion[]
   /** The URL or address at which people find the module, from the origin. Credentials and query are removed. */
   readonly source?: string | undefined
@@ -38,10 +38,10 @@ const NOT_A_LIST = 'not a list of module versions (no "modules" with "versions")
  * then the first. `problems` reports the others (at most 20, then a count).
  * @throws MirrorError `UPSTREAM_INVALID` if the body is not a version list
  */
-export function parseModuleVersions(body: unknown, source: VersionListSource): ModuleVersions {
+export function parseModuleVersions(body: unknown, source: VersionListSource): ModuleVersionList {
   const module = findModule(body)
   const items = module && findVersions(module)
-  if (items === undefined) throw notAVersionList(source, NOT_A_LIST)
+  if (items === undefined) throw invalidVersionListError(source, NOT_A_LIST)
   const listed = new Map<Version, ListedModuleVersion>()
   const problems: string[] = []
   for (const item of items) {
@@ -54,20 +54,20 @@ export function parseModuleVersions(body: unknown, source: VersionListSource): M
       (entry) => entry.version,
       () => 0,
     ),
-    source: readSource(module && goField(module, 'source')),
-    problems: shortenProblems(problems),
+    source: readSource(module && getFieldIgnoringCase(module, 'source')),
+    problems: truncateProblemList(problems),
   }
 }
 
 /** Clients fail without a first module, so that is not a valid list. */
 function findModule(body: unknown): JsonObject | undefined {
-  const modules = isJsonObject(body) ? goField(body, 'modules') : undefined
+  const modules = isJsonObject(body) ? getFieldIgnoringCase(body, 'modules') : undefined
   const [first] = Array.isArray(modules) ? modules : []
   return isJsonObject(first) ? first : undefined
 }
 
 function findVersions(module: JsonObject): JsonValue[] | undefined {
-  const versions = goField(module, 'versions') ?? []
+  const versions = getFieldIgnoringCase(module, 'versions') ?? []
   return Array.isArray(versions) ? versions : undefined
 }
 
@@ -78,20 +78,20 @@ function readSource(source: JsonValue | undefined): string | undefined {
 
 /** Returns what was left out, if anything. */
 function addEntry(listed: Map<Version, ListedModuleVersion>, item: JsonValue): string | undefined {
-  const spelling = isJsonObject(item) ? goField(item, 'version') : undefined
+  const spelling = isJsonObject(item) ? getFieldIgnoringCase(item, 'version') : undefined
   if (!isJsonObject(item) || typeof spelling !== 'string')
     return 'left out an entry that is not an object with a version'
   const version = parseModuleVersion(spelling)
-  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version that clients accept`
+  if (version === undefined) return `left out ${quoteVersionForLog(spelling)}: not a version that clients accept`
   const earlier = listed.get(version)
   if (earlier !== undefined && rank(version, spelling) >= rank(version, earlier.spelling)) {
     return spelling === earlier.spelling
-      ? `left out ${quoteSpelling(spelling)}: listed twice`
-      : `left out ${quoteSpelling(spelling)}: the same version as ${quoteSpelling(earlier.spelling)}`
+      ? `left out ${quoteVersionForLog(spelling)}: listed twice`
+      : `left out ${quoteVersionForLog(spelling)}: the same version as ${quoteVersionForLog(earlier.spelling)}`
   }
   listed.set(version, { version, spelling, publishedAt: readPublishedAt(item) })
   if (earlier === undefined) return undefined
-  return `left out ${quoteSpelling(earlier.spelling)}: the same version as ${quoteSpelling(spelling)}`
+  return `left out ${quoteVersionForLog(earlier.spelling)}: the same version as ${quoteVersionForLog(spelling)}`
 }
 
 function rank(version: Version, spelling: string): number {

@@ -3,12 +3,12 @@ import { formatPlatform, type Platform } from './platform.ts'
 import { sortVersions, type Version } from './versions/version.ts'
 
 /** `index.json` of the provider network mirror protocol: the versions, as keys. */
-export interface IndexDocument {
+export interface MirrorIndexJson {
   readonly versions: Readonly<Record<string, Readonly<Record<string, never>>>>
 }
 
 /** One platform's entry in `VERSION.json`. */
-export interface ArchiveEntry {
+export interface VersionJsonArchive {
   /** May be relative to `VERSION.json`. */
   readonly url: string
   /** Never empty; `zh:` before `h1:`. */
@@ -16,12 +16,12 @@ export interface ArchiveEntry {
 }
 
 /** `VERSION.json` of the provider network mirror protocol: the archives by platform. */
-export interface VersionDocument {
-  readonly archives: Readonly<Record<string, ArchiveEntry>>
+export interface MirrorVersionJson {
+  readonly archives: Readonly<Record<string, VersionJsonArchive>>
 }
 
 /** Builds `index.json`: each version once, in ascending order. */
-export function indexDocument(versions: Iterable<Version>): IndexDocument {
+export function buildMirrorIndexJson(versions: Iterable<Version>): MirrorIndexJson {
   return { versions: Object.fromEntries(sortVersions(versions).map((version) => [version, {}])) }
 }
 
@@ -31,10 +31,10 @@ export function indexDocument(versions: Iterable<Version>): IndexDocument {
  * client try its next source.
  * @throws Error if an archive has no hash or no URL, or a platform occurs twice: clients would install it unchecked
  */
-export function versionDocument(
+export function buildMirrorVersionJson(
   archives: Iterable<{ readonly platform: Platform; readonly url: string; readonly hashes: readonly PackageHash[] }>,
-): VersionDocument {
-  const entries = new Map<string, ArchiveEntry>()
+): MirrorVersionJson {
+  const entries = new Map<string, VersionJsonArchive>()
   for (const { platform, url, hashes } of archives) {
     const key = formatPlatform(platform)
     if (url === '') throw new Error(`archive for ${key} without a URL`)

@@ -2,7 +2,7 @@
  * Returns the key of the `origins` setting that a host belongs to: its exact name, or else the longest matching
  * pattern. Patterns such as `*.corp.example` match only the default port.
  */
-export function findOriginKey(keys: Iterable<string>, hostname: string): string | undefined {
+export function matchConfiguredOrigin(keys: Iterable<string>, hostname: string): string | undefined {
   let longest: string | undefined
   for (const key of keys) {
     if (key === hostname) return key

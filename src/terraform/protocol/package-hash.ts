@@ -28,14 +28,14 @@ export function assertSha256(text: string): Sha256 {
   })
 }
 
-export async function digestOf(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
+export async function computeStreamSha256(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
   const hash = createHash('sha256')
   for await (const chunk of bytes) hash.update(chunk)
   return assertSha256(hash.digest('hex'))
 }
 
 /** `zh:` and the digest of the zip. */
-export function zipHash(digest: Sha256): PackageHash {
+export function toZhHash(digest: Sha256): PackageHash {
   return `zh:${digest}` as PackageHash
 }
 
@@ -43,7 +43,7 @@ export function zipHash(digest: Sha256): PackageHash {
 export function parsePackageHash(text: string): PackageHash | undefined {
   if (text.startsWith('zh:')) {
     const digest = parseSha256(text.slice(3))
-    return digest === undefined ? undefined : zipHash(digest)
+    return digest === undefined ? undefined : toZhHash(digest)
   }
   return H1.test(text) ? (text as PackageHash) : undefined
 }

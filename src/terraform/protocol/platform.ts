@@ -13,7 +13,7 @@ const WORD = /^[a-z0-9]{1,32}$/
  * @throws MirrorError `INVALID_ADDRESS`
  */
 export function parsePlatform(text: string): Platform {
-  const platform = parsePlatformName(text)
+  const platform = tryParsePlatform(text)
   if (platform === undefined) {
     throw new MirrorError('INVALID_ADDRESS', `not a platform: ${JSON.stringify(text.slice(0, 80))}; expected OS_ARCH`, {
       input: text.slice(0, 80),
@@ -30,7 +30,7 @@ export function toPlatform(os: unknown, arch: unknown): Platform | undefined {
 }
 
 /** As `parsePlatform`; undefined for any other text. */
-export function parsePlatformName(text: string): Platform | undefined {
+export function tryParsePlatform(text: string): Platform | undefined {
   const [os, arch, ...rest] = text.split('_', 3)
   return rest.length > 0 ? undefined : toPlatform(os, arch)
 }

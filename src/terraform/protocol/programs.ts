@@ -1,5 +1,5 @@
 import type { Hostname } from './hostname.ts'
-import { formatPlatform, type Platform, parsePlatformName } from './platform.ts'
+import { formatPlatform, type Platform, tryParsePlatform } from './platform.ts'
 import { formatProviderAddress, type ProviderAddress } from './provider-address.ts'
 import { parseVersion, type Version } from './versions/version.ts'
 import { ANY_VERSION, parseVersionConstraint, type VersionConstraint } from './versions/version-constraint.ts'
@@ -8,12 +8,12 @@ export const PROGRAM_NAMES = ['terraform', 'tofu', 'terragrunt'] as const
 export type ProgramName = (typeof PROGRAM_NAMES)[number]
 
 /** Where a mirror serves programs, below its base URL. The vendor's host and path follow. */
-export const RELEASES_PATH = 'releases/'
+export const PROGRAM_RELEASES_PATH = 'releases/'
 
 export const FIRST_SIGNED_TERRAGRUNT = '0.98.0' as Version
 
 /** A command line program, and how its vendor publishes it. */
-export interface Program {
+export interface MirroredProgram {
   /** The name of its command. */
   readonly name: ProgramName
   /** Its name in `.tool-versions`, and in its own version file. */
@@ -34,7 +34,7 @@ export interface Program {
   readonly cosignSuffixes: readonly string[]
 }
 
-export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
+export const MIRRORED_PROGRAMS: Readonly<Record<ProgramName, MirroredProgram>> = {
   terraform: {
     name: 'terraform',
     toolName: 'terraform',
@@ -70,35 +70,35 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
   },
 }
 
-const ALL = Object.values(PROGRAMS)
+const ALL = Object.values(MIRRORED_PROGRAMS)
 const BY_ADDRESS = new Map(ALL.map((program) => [formatProviderAddress(program.address), program]))
 
 /** The program with this name, as people write it. */
-export function findProgramNamed(name: string): Program | undefined {
+export function findProgramByName(name: string): MirroredProgram | undefined {
   return ALL.find((program) => program.name === name || program.toolName === name)
 }
 
 /** The program that is cached under this full address. */
-export function findProgram(address: string): Program | undefined {
+export function findProgramByAddress(address: string): MirroredProgram | undefined {
   return BY_ADDRESS.get(address)
 }
 
 /** The program whose address has this host. */
-export function findProgramAt(hostname: string): Program | undefined {
+export function findProgramByHost(hostname: string): MirroredProgram | undefined {
   return ALL.find(({ address }) => address.hostname === hostname)
 }
 
 /** The directory of a version, relative to the site. */
-export function releaseDirectory({ tagPrefix }: Program, version: string): string {
+export function programReleaseDirectory({ tagPrefix }: MirroredProgram, version: string): string {
   return `${tagPrefix}${version}/`
 }
 
-export function checksumsName({ name, isZipped }: Program, version: string): string {
+export function programChecksumsName({ name, isZipped }: MirroredProgram, version: string): string {
   return isZipped ? `${name}_${version}_SHA256SUMS` : 'SHA256SUMS'
 }
 
 /** The one file that is mirrored for a platform. */
-export function archiveName({ name, isZipped }: Program, version: string, platform: Platform): string {
+export function programArchiveName({ name, isZipped }: MirroredProgram, version: string, platform: Platform): string {
   if (isZipped) return `${name}_${version}_${formatPlatform(platform)}.zip`
   return executableName(`${name}_${formatPlatform(platform)}`, platform)
 }
@@ -108,9 +108,9 @@ export function executableName(name: string, { os }: Platform): string {
 }
 
 /** The inverse of `programArchiveName`. Returns undefined for any other file. */
-export function findArchivePlatform(program: Program, version: string, filename: string): Platform | undefined {
-  const platform = parsePlatformName(/_([a-z0-9]+_[a-z0-9]+)(?:\.zip|\.exe)?$/.exec(filename)?.[1] ?? '')
-  return platform && archiveName(program, version, platform) === filename ? platform : undefined
+export function findArchivePlatform(program: MirroredProgram, version: string, filename: string): Platform | undefined {
+  const platform = tryParsePlatform(/_([a-z0-9]+_[a-z0-9]+)(?:\.zip|\.exe)?$/.exec(filename)?.[1] ?? '')
+  return platform && programArchiveName(program, version, platform) === filename ? platform : undefined
 }
 
 /** Parses a version with all three numbers, and perhaps the `v` of a release tag. */
@@ -120,24 +120,26 @@ export function parseExactVersion(text: string): Version | undefined {
 }
 
 /** As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15. Other text is unchanged. */
-export function expandSeries(text: string): string {
+export function partialVersionToConstraint(text: string): string {
   return text.replace(/^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/, '~> $1.0')
 }
 
 /** Parses an exact version, a series, a range or `latest`. @throws MirrorError `CONSTRAINT_INVALID` */
-export function parseProgramVersion(text: string): VersionConstraint {
-  return text === 'latest' ? ANY_VERSION : parseVersionConstraint(parseExactVersion(text) ?? expandSeries(text))
+export function parseProgramConstraint(text: string): VersionConstraint {
+  return text === 'latest'
+    ? ANY_VERSION
+    : parseVersionConstraint(parseExactVersion(text) ?? partialVersionToConstraint(text))
 }
 
 /** Splits a path that begins with a vendor's host. Missing parts are undefined. */
-export function parseReleasePath(
+export function parseProgramReleasePath(
   path: string,
-): { program: Program; version: Version | undefined; filename: string | undefined } | undefined {
+): { program: MirroredProgram; version: Version | undefined; filename: string | undefined } | undefined {
   const program = ALL.find(({ site }) => `${path}/`.startsWith(site))
   if (program === undefined) return undefined
   const [directory, filename, ...rest] = path.slice(program.site.length).split('/').filter(Boolean)
   const version = parseExactVersion(directory ?? '')
-  const isValid = directory === undefined || (version && releaseDirectory(program, version) === `${directory}/`)
+  const isValid = directory === undefined || (version && programReleaseDirectory(program, version) === `${directory}/`)
   return isValid && rest.length === 0 ? { program, version, filename } : undefined
 }
 

@@ -1,5 +1,5 @@
-import { inputError, MirrorError, unlessInvalid } from '../../base/errors.ts'
-import { foldCase, type Hostname, parseHostname } from './hostname.ts'
+import { createInvalidInputError, MirrorError, parseOrUndefined } from '../../base/errors.ts'
+import { foldUnicodeCase, type Hostname, parseHostname } from './hostname.ts'
 
 /** The address of a provider: the origin registry's host, a namespace and a type, all lower case. */
 export interface ProviderAddress {
@@ -43,8 +43,8 @@ export function parseProviderAddressText(text: string): ProviderAddress {
 }
 
 /** The address with exactly these parts, as in records. Undefined if they are invalid or not canonical. */
-export function findProviderAddress(parts: AddressParts): ProviderAddress | undefined {
-  return unlessInvalid(() => {
+export function asCanonicalProviderAddress(parts: AddressParts): ProviderAddress | undefined {
+  return parseOrUndefined(() => {
     const address = parseProviderAddress(parts)
     const same = address.hostname === parts.hostname && address.namespace === parts.namespace
     return same && address.type === parts.type ? address : undefined
@@ -58,7 +58,7 @@ export function formatProviderAddress(address: ProviderAddress): string {
 
 function parsePart(name: 'namespace' | 'type', text: string): string {
   assertHarmless(name, text)
-  const part = foldCase(text)
+  const part = foldUnicodeCase(text)
   const plain = part.normalize('NFKC') === part
   if (
     plain &&
@@ -96,9 +96,9 @@ function legacyAddress(hostname: Hostname, type: string): MirrorError<'INVALID_A
 }
 
 function hostileInputError(text: string, reason: string): MirrorError {
-  return inputError('HOSTILE_INPUT', 'a provider address', text, reason)
+  return createInvalidInputError('HOSTILE_INPUT', 'a provider address', text, reason)
 }
 
 function invalid(text: string, reason: string): MirrorError {
-  return inputError('INVALID_ADDRESS', 'a provider address', text, reason)
+  return createInvalidInputError('INVALID_ADDRESS', 'a provider address', text, reason)
 }

@@ -8,15 +8,15 @@ import type { Version } from './versions/version.ts'
  */
 
 /** One version in the `versions` response. */
-export interface VersionEntry {
+export interface ProviderVersionEntry {
   readonly version: Version
   readonly protocols: readonly string[]
   readonly platforms: readonly Platform[]
 }
 
 /** Keeps the entries in the given order, and omits `warnings` if there are none. */
-export function versionsDocument(
-  versions: readonly VersionEntry[],
+export function buildProviderVersionsResponse(
+  versions: readonly ProviderVersionEntry[],
   warnings: readonly string[],
 ): { readonly versions: readonly JsonObject[]; readonly warnings?: readonly string[] } {
   const entries = versions.map(({ version, protocols, platforms }) => ({
@@ -28,7 +28,7 @@ export function versionsDocument(
 }
 
 /** The links in download metadata, relative to its own URL. */
-export interface DownloadLinks {
+export interface ProviderDownloadLinks {
   readonly archive: string
   /** Used only if the origin's metadata has such a link. */
   readonly sums: string
@@ -45,10 +45,10 @@ const FORWARDED_FIELDS = ['protocols', 'os', 'arch', 'filename', 'shasum'] as co
  * Copies the fields that clients read from the origin's download metadata, and replaces the three links. Omits links
  * that the origin omits, and `packages` if it is undefined.
  */
-export function downloadDocument(
+export function buildDownloadMetadata(
   given: JsonObject,
   parts: {
-    readonly links: DownloadLinks
+    readonly links: ProviderDownloadLinks
     readonly signingKeys: JsonValue | undefined
     readonly packages: JsonValue | undefined
   },
@@ -59,18 +59,18 @@ export function downloadDocument(
   }
   for (const key of FORWARDED_FIELDS) add(key, given[key])
   metadata.download_url = parts.links.archive
-  if (isNamed(given.shasums_url)) metadata.shasums_url = parts.links.sums
-  if (isNamed(given.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
+  if (isNonBlankString(given.shasums_url)) metadata.shasums_url = parts.links.sums
+  if (isNonBlankString(given.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
   add('signing_keys', parts.signingKeys)
   add('packages', parts.packages)
   return metadata
 }
 
-export function isNamed(reference: JsonValue | undefined): boolean {
+export function isNonBlankString(reference: JsonValue | undefined): boolean {
   return typeof reference === 'string' && reference.trim() !== ''
 }
 
 /** The service discovery document of the mirror's own host; the bases may be relative to it. */
-export function discoveryDocument(bases: { readonly providers: string; readonly modules: string }): JsonObject {
+export function buildDiscoveryDocument(bases: { readonly providers: string; readonly modules: string }): JsonObject {
   return { 'modules.v1': bases.modules, 'providers.v1': bases.providers }
 }

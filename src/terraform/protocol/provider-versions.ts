@@ -1,16 +1,16 @@
-import { isJsonObject, type JsonValue, stringElements } from '../../base/json.ts'
+import { filterStringElements, isJsonObject, type JsonValue } from '../../base/json.ts'
 import { type Platform, toPlatform } from './platform.ts'
 import {
-  notAVersionList,
-  quoteSpelling,
+  invalidVersionListError,
+  quoteVersionForLog,
   readPublishedAt,
-  shortenProblems,
+  truncateProblemList,
   type VersionListSource,
 } from './version-list.ts'
 import { parseVersion, sortByVersion, type Version } from './versions/version.ts'
 
 /** One version of an origin's list. */
-export interface ListedVersion {
+export interface ListedProviderVersion {
   readonly version: Version
   /** As the origin writes it; requests to the origin need this spelling. */
   readonly spelling: string
@@ -22,8 +22,8 @@ export interface ListedVersion {
 }
 
 /** An origin's list of versions, canonical, each version once, in ascending order. */
-export interface ProviderVersions {
-  readonly versions: readonly ListedVersion[]
+export interface ProviderVersionList {
+  readonly versions: readonly ListedProviderVersion[]
   /** The origin's messages for users. */
   readonly warnings: readonly string[]
   /** What was left out and why, for the log. */
@@ -38,10 +38,10 @@ const NOT_A_LIST = 'not a list of provider versions (no array "versions")'
  * then the first. As in Go, `"versions": null` is an empty list.
  * @throws MirrorError `UPSTREAM_INVALID` if the body is not a version list
  */
-export function parseProviderVersions(body: unknown, source: VersionListSource): ProviderVersions {
+export function parseProviderVersions(body: unknown, source: VersionListSource): ProviderVersionList {
   if (!isJsonObject(body) || (body.versions !== null && !Array.isArray(body.versions)))
-    throw notAVersionList(source, NOT_A_LIST)
-  const listed = new Map<Version, ListedVersion>()
+    throw invalidVersionListError(source, NOT_A_LIST)
+  const listed = new Map<Version, ListedProviderVersion>()
   const problems: string[] = []
   for (const item of body.versions ?? []) {
     const problem = addEntry(listed, item)
@@ -49,25 +49,25 @@ export function parseProviderVersions(body: unknown, source: VersionListSource):
   }
   return {
     versions: sortByVersion(listed.values(), (entry) => entry.version),
-    warnings: stringElements(body.warnings),
-    problems: shortenProblems(problems),
+    warnings: filterStringElements(body.warnings),
+    problems: truncateProblemList(problems),
   }
 }
 
 /** Returns what had to be left out, if anything. */
-function addEntry(listed: Map<Version, ListedVersion>, item: JsonValue): string | undefined {
+function addEntry(listed: Map<Version, ListedProviderVersion>, item: JsonValue): string | undefined {
   if (!isJsonObject(item) || typeof item.version !== 'string') {
     return 'left out an entry that is not an object with a version'
   }
   const spelling = item.version
   const version = parseVersion(spelling)
-  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version that clients accept`
+  if (version === undefined) return `left out ${quoteVersionForLog(spelling)}: not a version that clients accept`
 
   const entry = {
     version,
     spelling,
     publishedAt: readPublishedAt(item),
-    protocols: stringElements(item.protocols),
+    protocols: filterStringElements(item.protocols),
     platforms: platforms(item.platforms),
   }
   const earlier = listed.get(version)
@@ -76,10 +76,10 @@ function addEntry(listed: Map<Version, ListedVersion>, item: JsonValue): string 
     return undefined
   }
   if (spelling !== version || earlier.spelling === version) {
-    return `left out ${quoteSpelling(spelling)}: the same version as ${quoteSpelling(earlier.spelling)}`
+    return `left out ${quoteVersionForLog(spelling)}: the same version as ${quoteVersionForLog(earlier.spelling)}`
   }
   listed.set(version, entry)
-  return `left out ${quoteSpelling(earlier.spelling)}: the same version as ${quoteSpelling(spelling)}`
+  return `left out ${quoteVersionForLog(earlier.spelling)}: the same version as ${quoteVersionForLog(spelling)}`
 }
 
 function platforms(value: JsonValue | undefined): Platform[] {

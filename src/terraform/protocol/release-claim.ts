@@ -48,7 +48,7 @@ export interface PublishedPlatform {
 }
 
 /** The origin's response for one platform. */
-export type PlatformClaim =
+export type PlatformFetchResult =
   | PublishedPlatform
   /** A true 404: this platform is not published. `detail` is the origin's own text, shortened. */
   | { readonly kind: 'absent'; readonly platform: Platform; readonly upstreamUrl: string; readonly detail?: string }
@@ -65,7 +65,7 @@ export type PlatformClaim =
     }
 
 /** The exact bytes of one SHA256SUMS and its signature, or the errors from fetching them. */
-export interface ChecksumsClaim {
+export interface UnverifiedChecksums {
   readonly sumsUrl: string
   readonly signatureUrl: string | undefined
   readonly sums: Uint8Array | MirrorError
@@ -74,9 +74,9 @@ export interface ChecksumsClaim {
 }
 
 /** A snapshot of an upstream's metadata for one version. */
-export interface ReleaseClaim {
+export interface UnverifiedRelease {
   /** One entry for each requested platform, in the order of the query. */
-  readonly platforms: readonly PlatformClaim[]
+  readonly platforms: readonly PlatformFetchResult[]
   /** Each distinct pair of sums and signature URL once. */
-  readonly checksums: readonly ChecksumsClaim[]
+  readonly checksums: readonly UnverifiedChecksums[]
 }

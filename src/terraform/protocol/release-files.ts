@@ -2,7 +2,7 @@ import { type Platform, toPlatform } from './platform.ts'
 import { parseVersion, type Version } from './versions/version.ts'
 
 /** The role of a file in a provider release, according to its name. */
-export interface ReleaseFile {
+export interface ParsedReleaseFileName {
   readonly role: 'package' | 'sums' | 'signature' | 'manifest'
   /** Undefined for a plain `SHA256SUMS` or `SHA256SUMS.sig`, which belongs to the packages beside it. */
   readonly release?: { readonly type: string; readonly version: Version; readonly spelling: string }
@@ -11,13 +11,13 @@ export interface ReleaseFile {
 }
 
 /** For messages. */
-export const PACKAGE_NAME = 'terraform-provider-TYPE_VERSION_OS_ARCH.zip'
+export const PROVIDER_ZIP_NAME_TEMPLATE = 'terraform-provider-TYPE_VERSION_OS_ARCH.zip'
 
 const FILE_NAME =
   /^(?:terraform-provider-(?<type>[^\s/\\\p{Cc}]+)_(?<spelling>v?\d[^_]*)_)?(?:(?<os>[a-z0-9]+)_(?<arch>[a-z0-9]+)\.zip|(?<sums>SHA256SUMS|checksums\.txt)(?<signature>\.sig)?|manifest\.json)$/iu
 
 /** Parses a name as GoReleaser and `providers mirror` write it, ignoring case. Undefined for any other name. */
-export function parseReleaseFile(name: string): ReleaseFile | undefined {
+export function parseReleaseFileName(name: string): ParsedReleaseFileName | undefined {
   const groups = name.length > 255 ? undefined : FILE_NAME.exec(name)?.groups
   if (groups === undefined) return undefined
   const { type, spelling, os, arch, sums, signature } = groups
@@ -32,12 +32,12 @@ export function parseReleaseFile(name: string): ReleaseFile | undefined {
 }
 
 /** The file names in the text of a SHA256SUMS, which is not validated. */
-export function listedFiles(sums: string): string[] {
+export function listFilesInChecksums(sums: string): string[] {
   return sums.split('\n').flatMap((line) => /^\S+ +\*?(.+)/.exec(line.trim())?.[1] ?? [])
 }
 
 /** True for a file or directory that tools leave in a module. These are never served: state contains secrets. */
-export function isWorkingFile(name: string): boolean {
+export function isStateOrToolFile(name: string): boolean {
   // Configuration and templates may be named after state, such as `main.tfstate.tf`.
   const isState = /\.tfstate(?:\.|$)/.test(name) && !/\.(?:(?:tf|tofu)(?:\.json)?|tftpl|tpl)$/.test(name)
   return isState || /^(?:\.git|\.terraform|\.terragrunt-cache|__MACOSX|\.DS_Store|\._.*)$/.test(name)
@@ -47,7 +47,7 @@ export function isWorkingFile(name: string): boolean {
  * The directories that enclose all files of a module, with a final slash; empty if there are none. The mirror serves a
  * module without them. A package that has only submodules keeps its `modules/`, which callers name in their sources.
  */
-export function findEnclosingPath(paths: readonly string[]): string {
+export function findCommonDirectoryPrefix(paths: readonly string[]): string {
   let enclosing = ''
   for (const name of paths[0]?.split('/').slice(0, -1) ?? []) {
     if (name === 'modules' || !paths.every((path) => path.startsWith(`${enclosing}${name}/`))) break

@@ -1,5 +1,5 @@
 import { formatPlatform } from './platform.ts'
-import { PACKAGE_NAME, parseReleaseFile } from './release-files.ts'
+import { PROVIDER_ZIP_NAME_TEMPLATE, parseReleaseFileName } from './release-files.ts'
 
 /** Clients are Go programs, and request the `GOOS` and `GOARCH` that they were built for. */
 const SYSTEMS = 'aix android darwin dragonfly freebsd illumos linux netbsd openbsd plan9 solaris windows'.split(' ')
@@ -20,11 +20,11 @@ const ARCHIVE = /\.(?:zip|tar|tgz|txz|tzst|tbz2?|gz|xz|zst|bz2|7z)$/i
  * @param packages the file names of what is published
  * @param others the paths of other files of the same build
  */
-export function checkPlatforms(packages: readonly string[], others: readonly string[]): string[] {
+export function findReleasePlatformProblems(packages: readonly string[], others: readonly string[]): string[] {
   const problems: string[] = []
   const published = new Set<string>()
   for (const name of packages) {
-    const platform = parseReleaseFile(name)?.platform
+    const platform = parseReleaseFileName(name)?.platform
     if (platform === undefined) continue
     published.add(formatPlatform(platform))
     if (SYSTEMS.includes(platform.os) && ARCHITECTURES.includes(platform.arch)) continue
@@ -34,7 +34,7 @@ export function checkPlatforms(packages: readonly string[], others: readonly str
   for (const path of others.filter((each) => ARCHIVE.test(each))) {
     const platform = guessPlatform(path)
     if (platform === undefined || published.has(platform)) continue
-    const name = PACKAGE_NAME.replace('OS_ARCH', platform)
+    const name = PROVIDER_ZIP_NAME_TEMPLATE.replace('OS_ARCH', platform)
     const remedy = `Pass a zip named ${name} (in GoReleaser, set archives.formats and archives.name_template).`
     problems.push(`${path} would be skipped, so ${platform} would have no package. ${remedy}`)
   }

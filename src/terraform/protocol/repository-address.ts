@@ -1,7 +1,7 @@
-import { MirrorError, unlessInvalid } from '../../base/errors.ts'
-import { decodePercent } from '../../base/net/basic-login.ts'
+import { MirrorError, parseOrUndefined } from '../../base/errors.ts'
+import { percentDecode } from '../../base/net/basic-login.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { parseRemoteSource } from './module-source.ts'
+import { parseRemoteModuleSource } from './module-source.ts'
 
 export interface RepositoryAddress {
   /** `host[:port]`, lower case. */
@@ -26,7 +26,7 @@ const MAX_SEGMENTS = 20
 const AZURE_SSH_PATH = /^v3\/([^/]+)\/([^/]+)\/([^/]+)$/
 
 /** What patterns of repositories look like: `acme/net`, `acme/terraform-*`, `acme/Cloud Platform/**`. */
-export const REPOSITORY_PATTERN = /^(?![/ ]|.*(?:\/[/ ]| \/))[\p{L}\p{M}\p{N} ._~!&'()+,=@%*/-]+(?<![/ ])$/u
+export const REPOSITORY_GLOB_SYNTAX = /^(?![/ ]|.*(?:\/[/ ]| \/))[\p{L}\p{M}\p{N} ._~!&'()+,=@%*/-]+(?<![/ ])$/u
 
 /** Parses a host and a path, which may be percent-encoded. @throws MirrorError `INVALID_ADDRESS` */
 export function parseRepositoryAddress(host: string, path: string): RepositoryAddress {
@@ -36,7 +36,7 @@ export function parseRepositoryAddress(host: string, path: string): RepositoryAd
   const written = toHttpsPath(name, path.replace(/\.git$/, ''))
   const segments = written
     .split('/', MAX_SEGMENTS + 1)
-    .map((part) => (isPublic ? decodePercent(part).toLowerCase() : decodePercent(part)))
+    .map((part) => (isPublic ? percentDecode(part).toLowerCase() : percentDecode(part)))
   const isName = (segment: string): boolean =>
     SEGMENT.test(segment) && !/\.git$/i.test(segment) && encodeURIComponent(segment).length <= MAX_SEGMENT_LENGTH
   if (segments.every(isName) && segments.length >= (isPublic ? 2 : 1) && segments.length <= MAX_SEGMENTS)
@@ -45,8 +45,8 @@ export function parseRepositoryAddress(host: string, path: string): RepositoryAd
 }
 
 /** As `parseRepositoryAddress`; undefined for an invalid address. */
-export function findRepositoryAddress(host: string, path: string): RepositoryAddress | undefined {
-  return unlessInvalid(() => parseRepositoryAddress(host, path))
+export function tryParseRepositoryAddress(host: string, path: string): RepositoryAddress | undefined {
+  return parseOrUndefined(() => parseRepositoryAddress(host, path))
 }
 
 /** True for github.com, gitlab.com and bitbucket.org, whose rules for names are known. */
@@ -55,8 +55,8 @@ export function isPublicGitHost(host: string): boolean {
 }
 
 /** A path or pattern without percent-encoding. Unless `caseSensitive`, all spellings of a path give the same text. */
-export function comparablePath(path: string, { caseSensitive = false } = {}): string {
-  const text = decodePercent(path).normalize()
+export function normalizeRepositoryPath(path: string, { caseSensitive = false } = {}): string {
+  const text = percentDecode(path).normalize()
   return caseSensitive ? text : text.toLowerCase()
 }
 
@@ -67,7 +67,7 @@ function toHttpsPath(host: string, path: string): string {
 }
 
 /** Converts a path prefix to its form below `https://HOST/`. Only Azure DevOps has different paths over ssh. */
-export function httpsPrefixOf(host: string, prefix: string): string {
+export function toHttpsPathPrefix(host: string, prefix: string): string {
   if (host === 'dev.azure.com') return prefix.replace(/^v3\//, '')
   return host.endsWith('.visualstudio.com') ? prefix.replace(/^v3\/(?:[^/]+\/)?/, '') : prefix
 }
@@ -79,7 +79,7 @@ function toHttpsHost({ protocol, host, hostname, pathname }: URL): string {
 }
 
 /** A directory of a repository at a tag, branch or commit, as a module block calls it. */
-export interface RepositoryCall {
+export interface RepositoryModuleCall {
   readonly address: RepositoryAddress
   /** Undefined for the default branch. */
   readonly ref?: string | undefined
@@ -88,10 +88,10 @@ export interface RepositoryCall {
 }
 
 /** Parses a git module source that uses https or ssh, and drops an ssh port. Undefined for every other source. */
-export function findRepositoryCall(source: string): RepositoryCall | undefined {
-  return unlessInvalid(() => {
+export function parseRepositoryModuleCall(source: string): RepositoryModuleCall | undefined {
+  return parseOrUndefined(() => {
     // The key is for the client's own connection.
-    const parsed = parseRemoteSource(source.replace(/(?<=[?&])sshkey=[^&]*&?/, '').replace(/[?&]$/, ''))
+    const parsed = parseRemoteModuleSource(source.replace(/(?<=[?&])sshkey=[^&]*&?/, '').replace(/[?&]$/, ''))
     if (parsed.kind !== 'git' || !/^(?:https|ssh):$/.test(parsed.url.protocol)) return undefined
     const address = parseRepositoryAddress(toHttpsHost(parsed.url), parsed.url.pathname.replace(/^\/|\/$/g, ''))
     return { address, ref: parsed.ref, subfolder: parsed.subfolder }
@@ -110,7 +110,7 @@ export function isRepositoryName(text: string): boolean {
 
 /** Parses the name of a repository, or any `git::` source that leads to it. @throws MirrorError `INVALID_ADDRESS` */
 export function parseRepositoryName(text: string): RepositoryAddress {
-  const call = isRepositoryName(text) ? findRepositoryCall(text) : undefined
+  const call = isRepositoryName(text) ? parseRepositoryModuleCall(text) : undefined
   if (call === undefined) throw invalid(text, 'expected git::https://HOST/OWNER/NAME')
   return call.address
 }

@@ -1,20 +1,27 @@
 import { matchesGlob } from './glob.ts'
-import { comparablePath, httpsPrefixOf, isPublicGitHost, type RepositoryAddress } from './repository-address.ts'
+import {
+  isPublicGitHost,
+  normalizeRepositoryPath,
+  type RepositoryAddress,
+  toHttpsPathPrefix,
+} from './repository-address.ts'
 
 /** Whether one of the patterns of a host matches a repository. */
-export function matchesRepository(
+export function matchesRepositoryPatterns(
   patterns: readonly string[],
   { host, path }: RepositoryAddress,
   { caseSensitive = false } = {},
 ): boolean {
   const options = { caseSensitive: caseSensitive && !isPublicGitHost(host) }
-  return patterns.some((pattern) => matchesGlob(comparablePath(pattern, options), comparablePath(path, options)))
+  return patterns.some((pattern) =>
+    matchesGlob(normalizeRepositoryPath(pattern, options), normalizeRepositoryPath(path, options)),
+  )
 }
 
 /** The part of a pattern that is below a path with a final slash. Undefined if there is none. */
-export function narrowToPath(pattern: string, { host, path }: RepositoryAddress): string | undefined {
-  const directories = comparablePath(httpsPrefixOf(host, path)).split('/').slice(0, -1)
-  const parts = comparablePath(pattern).split('/')
+export function narrowPatternToPath(pattern: string, { host, path }: RepositoryAddress): string | undefined {
+  const directories = normalizeRepositoryPath(toHttpsPathPrefix(host, path)).split('/').slice(0, -1)
+  const parts = normalizeRepositoryPath(pattern).split('/')
   for (const [index, directory] of directories.entries()) {
     const [part = '', ...rest] = parts.slice(index)
     const open = part.indexOf('**')

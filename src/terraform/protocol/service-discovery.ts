@@ -5,7 +5,7 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { Hostname } from './hostname.ts'
 
 /** The services that Terramirror uses, by their identifiers in a discovery document. */
-export type ServiceName = 'providers.v1' | 'modules.v1'
+export type RegistryServiceName = 'providers.v1' | 'modules.v1'
 
 /**
  * A host's service discovery document, as plain JSON that can be cached. Use `findServiceUrl` to get a usable URL.
@@ -53,7 +53,7 @@ export function parseDiscoveryDocument(body: Buffer, source: Source): DiscoveryD
  * Base URL of a service: http or https, no query, ending in `/`. Undefined if the host does not offer it.
  * @throws MirrorError `UPSTREAM_INVALID` if the host offers it under a URL that no client would use
  */
-export function findService(document: DiscoveryDocument, name: ServiceName): URL | undefined {
+export function findServiceUrl(document: DiscoveryDocument, name: RegistryServiceName): URL | undefined {
   const reference = document.services[name]
   if (!isOffered(reference)) return undefined
   const url = URL.parse(reference, document.url)

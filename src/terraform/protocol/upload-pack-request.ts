@@ -4,12 +4,12 @@ const MAX_NAMED = 8
 const HEAD_BYTES = 4_096
 
 /** Checks the body of a `git-upload-pack` request. In every protocol version, only pack requests contain `want`. */
-export function asksForPack(body: Uint8Array): boolean {
+export function requestsPackfile(body: Uint8Array): boolean {
   return toBuffer(body).includes('want ')
 }
 
 /** The commits that a request names by id. Empty for a clone of many branches and tags. */
-export function findWantedCommits(body: Uint8Array): string[] {
+export function findRequestedCommits(body: Uint8Array): string[] {
   return findNamed(body, /want ([0-9a-f]{64}(?=\s)|[0-9a-f]{40})/g)
 }
 

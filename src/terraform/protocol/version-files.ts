@@ -1,4 +1,4 @@
-import { PROGRAMS, type Program, type ProgramName } from './programs.ts'
+import { MIRRORED_PROGRAMS, type MirroredProgram, type ProgramName } from './programs.ts'
 import { readTomlValues } from './toml-values.ts'
 
 const TOOL_VERSIONS = '.tool-versions'
@@ -22,8 +22,8 @@ const MISE_FRAGMENTS = '.config/mise/conf.d'
 const MAX_LENGTH = 200
 
 /** A line of a version file. */
-export interface PinnedProgram {
-  readonly program: Program
+export interface VersionFilePin {
+  readonly program: MirroredProgram
   readonly line: number
   /** For `parseProgramConstraint`, which rejects syntax that only one version manager understands. */
   readonly text: string
@@ -42,7 +42,7 @@ export function listVersionFiles(
   const suffixes = [...environments.map((name) => `.${name}`), ''].flatMap((suffix) => [`${suffix}.local`, suffix])
   const fragments = (list(MISE_FRAGMENTS) ?? []).map((name) => `${MISE_FRAGMENTS}/${name}`)
   return [
-    ...Object.values(PROGRAMS).map(versionFileOf),
+    ...Object.values(MIRRORED_PROGRAMS).map(getVersionFileName),
     ...Object.values(SWITCH_FILES),
     ...suffixes.flatMap((suffix) => MISE_STEMS.map((stem) => `${stem}${suffix}.toml`)),
     ...fragments.filter(isMiseFile).sort().reverse(),
@@ -51,9 +51,9 @@ export function listVersionFiles(
 }
 
 /** Returns the first version that the file pins for each program, or nothing if it is not a version file. */
-export function parseVersionFile(path: string, content: string): PinnedProgram[] {
+export function parseVersionFile(path: string, content: string): VersionFilePin[] {
   const tools = isMiseFile(path) ? readMiseTools(content) : readTools(path.slice(path.lastIndexOf('/') + 1), content)
-  return Object.values(PROGRAMS).flatMap((program) => {
+  return Object.values(MIRRORED_PROGRAMS).flatMap((program) => {
     // mise also names a tool by its source and options, as in "ubi:opentofu/opentofu[exe=tofu]".
     const pin = tools.find(
       ({ tool }) => !LANGUAGE_PACKAGE.test(tool) && tool.replace(/\[.*/s, '').split(/[:/]/).at(-1) === program.toolName,
@@ -64,7 +64,7 @@ export function parseVersionFile(path: string, content: string): PinnedProgram[]
   })
 }
 
-export function describeInvalidPin(text: string): string {
+export function describeInvalidVersionPin(text: string): string {
   return `"${text}" is not an exact version, a series, a range in Terraform's syntax or "latest"`
 }
 
@@ -84,7 +84,7 @@ function isMiseFile(path: string): boolean {
   return path.endsWith('.toml') && /(?:^|\/)\.?mise[./]/.test(path)
 }
 
-export function versionFileOf({ toolName }: Program): string {
+export function getVersionFileName({ toolName }: MirroredProgram): string {
   return `.${toolName}-version`
 }
 
@@ -106,8 +106,8 @@ function readMiseTools(content: string) {
 }
 
 function readTools(name: string, content: string) {
-  const own = Object.values(PROGRAMS).find((program) =>
-    [versionFileOf(program), SWITCH_FILES[program.name]].includes(name),
+  const own = Object.values(MIRRORED_PROGRAMS).find((program) =>
+    [getVersionFileName(program), SWITCH_FILES[program.name]].includes(name),
   )
   if (own === undefined && name !== TOOL_VERSIONS) return []
   return content.split('\n').flatMap((written, index) => {

@@ -12,18 +12,18 @@ const MAX_PROBLEMS = 20
 const MAX_QUOTED = 80
 
 /** Keeps the first 20 problems and a count of the rest, to bound the size of a log entry. */
-export function shortenProblems(problems: readonly string[]): string[] {
+export function truncateProblemList(problems: readonly string[]): string[] {
   if (problems.length <= MAX_PROBLEMS) return [...problems]
   return [...problems.slice(0, MAX_PROBLEMS), `and ${problems.length - MAX_PROBLEMS} more`]
 }
 
 /** Escapes an origin's spelling of a version, and truncates it to 80 characters. */
-export function quoteSpelling(text: string): string {
+export function quoteVersionForLog(text: string): string {
   return JSON.stringify(text.slice(0, MAX_QUOTED))
 }
 
 /** The error for JSON that is not a version list. `reason` says what is missing. The URL's query is left out. */
-export function notAVersionList(source: VersionListSource, reason: string): MirrorError<'UPSTREAM_INVALID'> {
+export function invalidVersionListError(source: VersionListSource, reason: string): MirrorError<'UPSTREAM_INVALID'> {
   const upstreamUrl = redactUrl(source.upstreamUrl)
   return new MirrorError(
     'UPSTREAM_INVALID',

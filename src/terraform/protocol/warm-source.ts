@@ -1,8 +1,8 @@
-import { attempt, MirrorError, messageOf } from '../../base/errors.ts'
+import { getErrorMessage, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
-import { expandSeries, findProgramNamed } from './programs.ts'
+import { findProgramByName, partialVersionToConstraint } from './programs.ts'
 import { isRepositoryName } from './repository-address.ts'
 
 /** A provider or module that is to be warmed, as the API takes it. */
@@ -24,11 +24,11 @@ export interface WarmSources {
  * belongs to the address before it, unless it names a program.
  * @throws MirrorError `REQUEST_INVALID`
  */
-export function parseWarmWords(args: readonly string[]): WarmSources {
+export function parseWarmArguments(args: readonly string[]): WarmSources {
   const texts: string[] = []
   for (const arg of args) {
     const isRef = isRepositoryName(texts.at(-1) ?? '') && !arg.includes('@')
-    const isProgram = !isRef && findProgramNamed(arg.replace(/[@\s].*/s, '')) !== undefined
+    const isProgram = !isRef && findProgramByName(arg.replace(/[@\s].*/s, '')) !== undefined
     if (arg.includes('/') || isProgram || texts.length === 0) texts.push(arg)
     else texts.push(`${texts.pop()} ${arg}`)
   }
@@ -51,7 +51,7 @@ export function parseWarmSource(text: string): WarmSource {
       `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
     )
   }
-  const isProgram = findProgramNamed(source) !== undefined
+  const isProgram = findProgramByName(source) !== undefined
   if (!source.includes('/') && !isProgram) {
     throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }
@@ -66,7 +66,7 @@ export function parseWarmSource(text: string): WarmSource {
   // People copy versions from release tags.
   return {
     source,
-    version: (isProgram ? expandSeries(version) : version).replace(/^v(?=\d)/, ''),
+    version: (isProgram ? partialVersionToConstraint(version) : version).replace(/^v(?=\d)/, ''),
     ...(platform === undefined ? {} : { platforms: [platform] }),
   }
 }
@@ -92,7 +92,7 @@ function groupByKind(sources: readonly WarmSource[]): WarmSources {
 
 function detectKind(source: string): ItemAddress['kind'] {
   if (isRepositoryName(source)) return 'module'
-  return attempt(() => parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind) ?? 'provider'
+  return tryOrUndefined(() => parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind) ?? 'provider'
 }
 
 /** Parses one source per line: a provider, or `module` and a module. Ignores empty lines and `#` comments. */
@@ -105,29 +105,33 @@ export function parseWarmList(text: string, file: string): WarmSources {
     const [, module] = /^module\s+(.*)$/s.exec(entry) ?? []
     try {
       const sources =
-        module === undefined ? parseWarmWords([entry]) : { providers: [], modules: [parseWarmSource(module)] }
+        module === undefined ? parseWarmArguments([entry]) : { providers: [], modules: [parseWarmSource(module)] }
       providers.push(...sources.providers)
       modules.push(...sources.modules)
     } catch (error) {
-      throw invalid(`${file}:${index + 1}: ${messageOf(error)}`)
+      throw invalid(`${file}:${index + 1}: ${getErrorMessage(error)}`)
     }
   }
   return { providers, modules }
 }
 
 /** The ref of a module call without a `ref`. */
-export const DEFAULT_REF = 'HEAD'
+export const DEFAULT_GIT_REF = 'HEAD'
 
 /** Returns the directory if it is safe to write in a list. `warm` rejects a whole list for one invalid line. */
-export function findListableDirectory(directory = ''): string | undefined {
+export function asWarmListSubdirectory(directory = ''): string | undefined {
   const isName = (part: string): boolean => /^(?!\.\.?$)[\p{L}\p{M}\p{N}._~+=,()-]+$/u.test(part)
   return directory.length <= 200 && directory.split('/').every(isName) ? directory : undefined
 }
 
 /** The line for a call of a registry module or a repository. `version` may be a constraint or a ref. */
-export function formatModuleLine(address: string, directory: string | undefined, version = DEFAULT_REF): string {
-  const source = findListableDirectory(directory) === undefined ? address : `${address}//${directory}`
-  return version === DEFAULT_REF ? `module ${source}` : `module ${source} ${version}`
+export function formatWarmListModuleLine(
+  address: string,
+  directory: string | undefined,
+  version = DEFAULT_GIT_REF,
+): string {
+  const source = asWarmListSubdirectory(directory) === undefined ? address : `${address}//${directory}`
+  return version === DEFAULT_GIT_REF ? `module ${source}` : `module ${source} ${version}`
 }
 
 function quote(input: string): string {

@@ -1,10 +1,10 @@
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import type { Authentication } from '../protocol/authentication.ts'
-import { type PackageHash, type Sha256, zipHash } from '../protocol/package-hash.ts'
+import type { PackageAuthentication } from '../protocol/authentication.ts'
+import { type PackageHash, type Sha256, toZhHash } from '../protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../protocol/platform.ts'
-import type { PlatformClaim, PublishedPlatform, ReleaseClaim } from '../protocol/release-claim.ts'
-import { type AcceptedChecksums, ChecksumsJudge, type VerificationRules } from './checksums-judge.ts'
+import type { PlatformFetchResult, PublishedPlatform, UnverifiedRelease } from '../protocol/release-claim.ts'
+import { type AcceptedChecksums, ChecksumsVerifier, type VerificationRules } from './checksums-judge.ts'
 
 export type { VerificationRules } from './checksums-judge.ts'
 
@@ -12,37 +12,37 @@ export type { VerificationRules } from './checksums-judge.ts'
 export interface AuthenticatedPackage {
   readonly published: PublishedPlatform
   readonly digest: Sha256
-  readonly authentication: Authentication
+  readonly authentication: PackageAuthentication
   /** Other hashes that the origin declares. Empty if they contradict the digest. */
   readonly statedHashes: readonly PackageHash[]
 }
 
 /** A platform that the origin publishes and that must not be served, and why. */
-export interface RefusedPlatform {
+export interface RejectedPlatform {
   readonly platform: Platform
   readonly error: MirrorError
 }
 
 /** A platform that the origin says it does not publish. */
-export interface AbsentPlatform {
+export interface UnpublishedPlatform {
   readonly platform: Platform
   readonly upstreamUrl: string
   readonly detail?: string
 }
 
 /** A package known only from SHA256SUMS, without download metadata. */
-export interface InferredPackage {
+export interface PackageFromChecksums {
   readonly filename: string
   readonly digest: Sha256
-  readonly authentication: Authentication
+  readonly authentication: PackageAuthentication
 }
 
 /** A platform that the origin gave no usable response for. */
-export interface UnansweredPlatform {
+export interface UnfetchedPlatform {
   readonly platform: Platform
   readonly error: MirrorError
   /** Its package, if exactly one line of the accepted SHA256SUMS ends in `_OS_ARCH.zip`. */
-  readonly inferred?: InferredPackage
+  readonly inferred?: PackageFromChecksums
   /** This platform was not requested yet. */
   readonly isDeferred?: true
   /** The other platforms are served without it. */
@@ -58,9 +58,9 @@ export interface VerificationNote {
 /** A release after verification. Each requested platform is in exactly one of the first four lists. */
 export interface AuthenticatedRelease {
   readonly packages: readonly AuthenticatedPackage[]
-  readonly refused: readonly RefusedPlatform[]
-  readonly absent: readonly AbsentPlatform[]
-  readonly unanswered: readonly UnansweredPlatform[]
+  readonly refused: readonly RejectedPlatform[]
+  readonly absent: readonly UnpublishedPlatform[]
+  readonly unanswered: readonly UnfetchedPlatform[]
   /** Every line of every accepted SHA256SUMS. */
   readonly filenames: ReadonlyMap<string, Sha256>
   /** The bytes of every accepted SHA256SUMS and signature, by digest. */
@@ -88,7 +88,7 @@ const PLAIN_NAME = /^[^/\\\p{Cc}]{1,255}$/u
  * that contradict each other are both rejected. Does no I/O, and returns the origin's errors instead of throwing.
  */
 export async function authenticateRelease(
-  release: ReleaseClaim,
+  release: UnverifiedRelease,
   rules: VerificationRules,
   now: Date,
 ): Promise<AuthenticatedRelease> {
@@ -96,7 +96,7 @@ export async function authenticateRelease(
   const results = rejectContradictions(rejectUnsignedIfAnySigned(verified))
   const accepted = acceptedChecksums(results)
   const packages: AuthenticatedPackage[] = []
-  const refused: RefusedPlatform[] = []
+  const refused: RejectedPlatform[] = []
   let mayBeMixed: boolean = results.some(({ contradicted }) => contradicted)
   for (const { published, checksums } of results) {
     const result = checksums instanceof MirrorError ? checksums : authenticatePlatform(published, checksums)
@@ -120,11 +120,11 @@ export async function authenticateRelease(
 
 /** Sequential, because most platforms share their checksums and signature, which are verified once. */
 async function verifyAllChecksums(
-  release: ReleaseClaim,
+  release: UnverifiedRelease,
   rules: VerificationRules,
   now: Date,
 ): Promise<PlatformResult[]> {
-  const verifier = new ChecksumsJudge(release.checksums, rules, now)
+  const verifier = new ChecksumsVerifier(release.checksums, rules, now)
   const results: PlatformResult[] = []
   for (const published of release.platforms) {
     if (published.kind !== 'published') continue
@@ -212,18 +212,23 @@ function authenticatePlatform(
     const message = `two digests of ${filename}: ${upstreamUrl} says ${digest}, but the download metadata says ${shasum}; ask the publisher which one is right`
     return new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected: digest, actual: shasum, upstreamUrl })
   }
-  return { published, digest, authentication: { ...basis, digest }, statedHashes: hashesFor(digest, statedHashes) }
+  return {
+    published,
+    digest,
+    authentication: { ...basis, digest },
+    statedHashes: dropContradictingHashes(digest, statedHashes),
+  }
 }
 
 /** Returns the origin's unsigned hashes, or none of them if they contradict the verified digest. */
-export function hashesFor(digest: Sha256, declared: readonly PackageHash[]): readonly PackageHash[] {
-  return declared.some((hash) => hash.startsWith('zh:') && hash !== zipHash(digest)) ? [] : declared
+export function dropContradictingHashes(digest: Sha256, declared: readonly PackageHash[]): readonly PackageHash[] {
+  return declared.some((hash) => hash.startsWith('zh:') && hash !== toZhHash(digest)) ? [] : declared
 }
 
 function listUnfetchedPlatforms(
-  platforms: readonly PlatformClaim[],
+  platforms: readonly PlatformFetchResult[],
   accepted: readonly AcceptedChecksums[],
-): UnansweredPlatform[] {
+): UnfetchedPlatform[] {
   const unfetched = platforms.filter((platform) => platform.kind === 'failed')
   return unfetched.map(({ kind: _, ...failed }) => {
     const inferred = inferPackage(failed.platform, accepted)
@@ -232,9 +237,9 @@ function listUnfetchedPlatforms(
 }
 
 /** The file name comes from SHA256SUMS, so it is checked for path separators and control characters. */
-function inferPackage(platform: Platform, accepted: readonly AcceptedChecksums[]): InferredPackage | undefined {
+function inferPackage(platform: Platform, accepted: readonly AcceptedChecksums[]): PackageFromChecksums | undefined {
   const suffix = `_${formatPlatform(platform)}.zip`
-  const found = new Map<string, InferredPackage>()
+  const found = new Map<string, PackageFromChecksums>()
   for (const { entries, basis } of accepted.filter(hasSums)) {
     for (const [filename, digest] of entries) {
       if (!filename.endsWith(suffix)) continue

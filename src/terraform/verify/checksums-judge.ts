@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { type ErrorFields, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import type { Authentication } from '../protocol/authentication.ts'
+import type { PackageAuthentication } from '../protocol/authentication.ts'
 import { assertSha256, type Sha256 } from '../protocol/package-hash.ts'
-import type { ChecksumsClaim, PublishedPlatform } from '../protocol/release-claim.ts'
+import type { PublishedPlatform, UnverifiedChecksums } from '../protocol/release-claim.ts'
 import { parseSha256Sums, type Sha256Sums } from './sha256sums.ts'
 import { verifySignature } from './signature.ts'
 
@@ -17,12 +17,12 @@ export interface VerificationRules {
   readonly everSigned: boolean
 }
 
-type WithoutDigest<A> = A extends Authentication ? Omit<A, 'digest'> : never
+type WithoutDigest<A> = A extends PackageAuthentication ? Omit<A, 'digest'> : never
 
 /** Trusted file digests, and how they were verified. Created once for each distinct set of verification files. */
 export interface AcceptedChecksums {
   /** Everything about the authentication of a file but its digest. */
-  readonly basis: WithoutDigest<Authentication>
+  readonly basis: WithoutDigest<PackageAuthentication>
   readonly entries: ReadonlyMap<string, Sha256>
   /** The redacted URL of the SHA256SUMS. Undefined if there is none, and the metadata's own digest is used. */
   readonly sumsUrl: string | undefined
@@ -37,14 +37,14 @@ const ABSENT_STATUSES: readonly number[] = [403, 404, 410]
  * Decides which checksums of one release are trusted. Each distinct set of SHA256SUMS, signature and keys is parsed and
  * verified once, however many platforms and URLs lead to it.
  */
-export class ChecksumsJudge {
-  readonly #unverified: readonly ChecksumsClaim[]
+export class ChecksumsVerifier {
+  readonly #unverified: readonly UnverifiedChecksums[]
   readonly #rules: VerificationRules
   readonly #now: Date
   readonly #sums = new Map<Sha256, Sha256Sums>()
   readonly #accepted = new Map<string, Promise<AcceptedChecksums>>()
 
-  constructor(unverified: readonly ChecksumsClaim[], rules: VerificationRules, now: Date) {
+  constructor(unverified: readonly UnverifiedChecksums[], rules: VerificationRules, now: Date) {
     this.#unverified = unverified
     this.#rules = rules
     this.#now = now
@@ -62,7 +62,10 @@ export class ChecksumsJudge {
     return checksums === undefined ? acceptDeclaredChecksum(published) : this.#acceptUnsigned(checksums)
   }
 
-  async #acceptSigned(published: PublishedPlatform, checksums: ChecksumsClaim | undefined): Promise<AcceptedChecksums> {
+  async #acceptSigned(
+    published: PublishedPlatform,
+    checksums: UnverifiedChecksums | undefined,
+  ): Promise<AcceptedChecksums> {
     if (checksums === undefined) throw missingSumsUrlError(published)
     const sums = requireSums(checksums)
     const signature = requireSignature(checksums)
@@ -86,7 +89,7 @@ export class ChecksumsJudge {
     })
   }
 
-  async #acceptUnsigned(checksums: ChecksumsClaim): Promise<AcceptedChecksums> {
+  async #acceptUnsigned(checksums: UnverifiedChecksums): Promise<AcceptedChecksums> {
     const sums = requireSums(checksums)
     const signature = checksums.signature instanceof MirrorError ? undefined : checksums.signature
     const files = signature === undefined ? [sums] : [sums, signature]
@@ -121,7 +124,7 @@ export class ChecksumsJudge {
     }
   }
 
-  #parse(bytes: Uint8Array, { sumsUrl }: ChecksumsClaim): Sha256Sums {
+  #parse(bytes: Uint8Array, { sumsUrl }: UnverifiedChecksums): Sha256Sums {
     const digest = sha256(bytes)
     const sums = this.#sums.get(digest) ?? parseSha256Sums(bytes, redactUrl(sumsUrl))
     this.#sums.set(digest, sums)
@@ -154,7 +157,7 @@ function missingSumsUrlError({ filename, documentUrl }: PublishedPlatform): Mirr
 }
 
 /** @throws MirrorError `CHECKSUMS_INVALID` if the origin does not have it, else the error of the fetch as it is */
-function requireSums({ sums, sumsUrl }: ChecksumsClaim): Uint8Array {
+function requireSums({ sums, sumsUrl }: UnverifiedChecksums): Uint8Array {
   if (!(sums instanceof MirrorError)) return sums
   const status = findAbsentStatus(sums)
   if (status === undefined) throw sums
@@ -164,7 +167,7 @@ function requireSums({ sums, sumsUrl }: ChecksumsClaim): Uint8Array {
 }
 
 /** @throws MirrorError `SIGNATURE_MISSING` if the origin does not have it, else the error of the fetch as it is */
-function requireSignature(checksums: ChecksumsClaim): Uint8Array {
+function requireSignature(checksums: UnverifiedChecksums): Uint8Array {
   const { signature, sumsUrl } = checksums
   if (signature === undefined) {
     const upstreamUrl = redactUrl(sumsUrl)
@@ -180,7 +183,7 @@ function requireSignature(checksums: ChecksumsClaim): Uint8Array {
   throw new MirrorError('SIGNATURE_MISSING', message, fields, signature)
 }
 
-function redactedSignatureUrl({ signatureUrl }: ChecksumsClaim): string | undefined {
+function redactedSignatureUrl({ signatureUrl }: UnverifiedChecksums): string | undefined {
   return signatureUrl === undefined ? undefined : redactUrl(signatureUrl)
 }
 

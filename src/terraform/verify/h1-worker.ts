@@ -1,6 +1,6 @@
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
-import { findProgramMissing } from '../../base/runtime/program-files.ts'
-import type { PackageHashes } from './package-h1.ts'
+import { toProgramMissingError } from '../../base/runtime/program-files.ts'
+import type { H1HashResult } from './package-h1.ts'
 
 /** For tests and special cases; the defaults fit a server. */
 export interface PackageHasherOptions {
@@ -25,7 +25,7 @@ export class PackageHasher implements AsyncDisposable {
   readonly #idleMs: number
   readonly #entry: URL
   #worker: StoppableThread | undefined
-  #job: PromiseWithResolvers<PackageHashes> | undefined
+  #job: PromiseWithResolvers<H1HashResult> | undefined
   #idleTimer: NodeJS.Timeout | undefined
   #queue: Promise<unknown> = Promise.resolve()
   #closed = false
@@ -40,7 +40,7 @@ export class PackageHasher implements AsyncDisposable {
    * Hashes the zip at `path` after all earlier jobs. See `hashPackageZip`.
    * @throws MirrorError `PROGRAM_MISSING`
    */
-  hash(path: string): Promise<PackageHashes> {
+  hash(path: string): Promise<H1HashResult> {
     const job = this.#queue.then(() => this.#run(path))
     this.#queue = job.catch(() => undefined)
     return job
@@ -52,10 +52,10 @@ export class PackageHasher implements AsyncDisposable {
     await this.#end(CLOSED)
   }
 
-  async #run(path: string): Promise<PackageHashes> {
+  async #run(path: string): Promise<H1HashResult> {
     if (this.#closed) return { hashes: [], reason: CLOSED }
     clearTimeout(this.#idleTimer)
-    this.#job = Promise.withResolvers<PackageHashes>()
+    this.#job = Promise.withResolvers<H1HashResult>()
     const late = `no h1: took longer than ${this.#jobTimeoutMs} ms`
     const timer = setTimeout(() => void this.#end(late), this.#jobTimeoutMs).unref()
     this.#worker ??= this.#start()
@@ -68,11 +68,11 @@ export class PackageHasher implements AsyncDisposable {
   #start(): StoppableThread {
     const worker = new StoppableThread(this.#entry, { maxHeapMb: MAX_HEAP_MB })
     const isCurrent = () => this.#worker === worker
-    worker.on('message', (outcome: PackageHashes) => isCurrent() && this.#job?.resolve(outcome))
+    worker.on('message', (outcome: H1HashResult) => isCurrent() && this.#job?.resolve(outcome))
     worker.on('error', (error) => {
       if (!isCurrent()) return
       // A result without hashes would be recorded permanently.
-      const missing = findProgramMissing(error)
+      const missing = toProgramMissingError(error)
       if (missing !== undefined) this.#job?.reject(missing)
       void this.#end(`no h1: the worker crashed: ${error.message}`)
     })

@@ -1,14 +1,14 @@
 import { readFile } from 'node:fs/promises'
 import type { Key } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
-import { errnoOf } from '../../base/files/storage-error.ts'
-import { decodeText } from '../../base/files/text-file.ts'
+import { getErrnoCode } from '../../base/files/storage-error.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import type { SigningKey } from '../protocol/release-claim.ts'
 import { readSigningKeys } from './signing-keys.ts'
 
 /** Reads the publishers' public keys. `key` names the setting. @throws MirrorError `CONFIGURATION` */
 export async function readPublisherKeys(file: string, key: string): Promise<SigningKey[]> {
-  return (await parsePublicKeys(await readKeyFile(file, key), file, key)).map(listKey)
+  return (await parsePublicKeys(await readKeyFile(file, key), file, key)).map(toRegistrySigningKey)
 }
 
 /** Returns at least one key. `source` says where the text is from. @throws MirrorError `CONFIGURATION` */
@@ -20,7 +20,7 @@ export async function parsePublicKeys(asciiArmor: string, source: string, key: s
 }
 
 /** The public part of a key, as the provider registry protocol lists it. */
-export function listKey(key: Key): SigningKey {
+export function toRegistrySigningKey(key: Key): SigningKey {
   const asciiArmor = key.toPublic().armor()
   return { asciiArmor, document: { key_id: key.getKeyID().toHex().toUpperCase(), ascii_armor: asciiArmor } }
 }
@@ -28,9 +28,9 @@ export function listKey(key: Key): SigningKey {
 /** The text of an armored or binary key file. `key` names the setting or option. @throws MirrorError `CONFIGURATION` */
 export async function readKeyFile(file: string, key: string): Promise<string> {
   const bytes = await readFile(file).catch((error: unknown) => {
-    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${errnoOf(error)})`, { key }, error)
+    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${getErrnoCode(error)})`, { key }, error)
   })
-  const decoded = decodeText(bytes)
+  const decoded = tryDecodeTextFile(bytes)
   if ('text' in decoded && decoded.text.includes('-----BEGIN PGP')) return decoded.text
   if ('problem' in decoded && !decoded.isBinary) {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })

@@ -1,7 +1,7 @@
 import type { ProgramName } from '../protocol/programs.ts'
 
 /** The public keys that sign the releases of each program. A test checks their fingerprints. */
-export const MAKER_KEYS: Readonly<Record<ProgramName, string>> = {
+export const VENDOR_SIGNING_KEYS: Readonly<Record<ProgramName, string>> = {
   // C874011F0AB405110D02105534365D9472D7468F, from github.com/hashicorp/hc-install. It expires on 2030-03-01.
   terraform: `-----BEGIN PGP PUBLIC KEY BLOCK-----
 

@@ -1,7 +1,7 @@
 import type { Config } from 'openpgp'
 
 /** The library, with the settings for verifying keys and signatures. */
-export interface OpenPgp {
+export interface ConfiguredOpenPgp {
   readonly openpgp: typeof import('openpgp')
   /**
    * Always pass the complete configuration. The methods of a key do not merge a partial one with the defaults. They
@@ -10,14 +10,14 @@ export interface OpenPgp {
   readonly config: Config
 }
 
-let loading: Promise<OpenPgp> | undefined
+let loading: Promise<ConfiguredOpenPgp> | undefined
 
 /**
  * Loads OpenPGP.js on first use, since that takes 50 ms. The settings accept what the real clients accept: DSA, RSA
  * from 1024 bits, every curve, SHA-1 over documents, and keys whose self-signature was renewed after they signed. The
  * caller reports SHA-1 and short keys as weak. MD5 and RIPEMD are rejected.
  */
-export function loadOpenPgp(): Promise<OpenPgp> {
+export function loadOpenPgp(): Promise<ConfiguredOpenPgp> {
   loading ??= import('openpgp').then((openpgp) => ({ openpgp, config: clientLikeConfig(openpgp) }))
   return loading
 }

@@ -1,6 +1,6 @@
 import { constants, getPriority, setPriority } from 'node:os'
 import { parentPort } from 'node:worker_threads'
-import { exitWhenAsked } from '../../base/concurrency/stoppable-thread.ts'
+import { exitThreadOnStopRequest } from '../../base/concurrency/stoppable-thread.ts'
 import { hashPackageZip } from './package-h1.ts'
 
 /** The thread that `PackageHasher` starts. Each message is a zip's path, and the response is an `H1HashResult`. */
@@ -16,7 +16,7 @@ try {
   // Where a sandbox forbids it, hashing competes with requests.
 }
 
-exitWhenAsked()
+exitThreadOnStopRequest()
 parentPort?.on('message', async (path: string) => {
   parentPort?.postMessage(await hashPackageZip(path))
 })

@@ -4,9 +4,9 @@ import type { TransformOptions } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { crc32, createInflateRaw, type ZlibOptions } from 'node:zlib'
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
-import { messageOf } from '../../base/errors.ts'
+import { getErrorMessage } from '../../base/errors.ts'
 import { type PackageHash, parsePackageHash } from '../protocol/package-hash.ts'
-import { hasHiddenEntries } from './hidden-entries.ts'
+import { hasHiddenZipEntries } from './hidden-entries.ts'
 
 export interface ZipLimits {
   readonly maxEntries: number
@@ -20,7 +20,7 @@ export interface ZipLimits {
 const DEFAULT_LIMITS: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_000, maxBytes: 8_000_000_000 }
 
 /** The `h1:` hashes of a zip. If hashing failed, there are none, and `reason` is for the log. */
-export interface PackageHashes {
+export interface H1HashResult {
   readonly hashes: PackageHash[]
   readonly reason?: string
 }
@@ -53,17 +53,17 @@ const DEFLATED = 8
  *
  * Memory use does not grow with the archive, but CPU time does, so call it through `PackageHasher`.
  */
-export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_LIMITS): Promise<PackageHashes> {
+export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_LIMITS): Promise<H1HashResult> {
   try {
     const contents = await readContents(path, limits)
-    const everyEntry = hash1([...contents.keys()], contents)
-    const filesOnly = hash1(
+    const everyEntry = computeH1Hash([...contents.keys()], contents)
+    const filesOnly = computeH1Hash(
       [...contents].filter(([, { isDirectory }]) => !isDirectory).map(([name]) => name),
       contents,
     )
     return { hashes: [...new Set([everyEntry, filesOnly])] }
   } catch (error) {
-    return { hashes: [], reason: `no h1: ${messageOf(error)}`.slice(0, 300) }
+    return { hashes: [], reason: `no h1: ${getErrorMessage(error)}`.slice(0, 300) }
   }
 }
 
@@ -85,7 +85,7 @@ async function readContents(path: string, limits: ZipLimits): Promise<Contents> 
       if (contents.has(name)) throw new Error(`duplicate entry ${quote(name)}`)
       contents.set(name, { sha256: await hashEntry({ zip, file }, entry, name), isDirectory: name.endsWith('/') })
     }
-    if (await hasHiddenEntries(zip, path)) throw new Error('more entries than it states')
+    if (await hasHiddenZipEntries(zip, path)) throw new Error('more entries than it states')
     return contents
   } finally {
     zip.close()
@@ -160,7 +160,10 @@ function isClean(name: string): boolean {
 }
 
 /** The `h1:` hash of these files. Their names are bytes read as Latin-1, which sort as they do in Go. */
-export function hash1(names: string[], contents: ReadonlyMap<string, { readonly sha256: string }>): PackageHash {
+export function computeH1Hash(
+  names: string[],
+  contents: ReadonlyMap<string, { readonly sha256: string }>,
+): PackageHash {
   const hash = createHash('sha256')
   for (const name of names.sort()) {
     hash.update(Buffer.from(`${contents.get(name)?.sha256}  ${name}\n`, 'latin1'))

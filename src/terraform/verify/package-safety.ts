@@ -1,6 +1,6 @@
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
-import { messageOf } from '../../base/errors.ts'
-import { hasHiddenEntries } from './hidden-entries.ts'
+import { getErrorMessage } from '../../base/errors.ts'
+import { hasHiddenZipEntries } from './hidden-entries.ts'
 
 /** Far above every known provider. */
 const MAX_ENTRIES = 100_000
@@ -22,21 +22,21 @@ const DIRECTORY = 0o040000
  * verify them again.
  * @throws system errors from the disk, but nothing for a bad zip
  */
-export async function findUnsafety(path: string): Promise<string | undefined> {
+export async function findZipSafetyProblem(path: string): Promise<string | undefined> {
   try {
     // Undecoded: clients unpack to the raw bytes of a name.
     const zip = await openPromise(path, { decodeStrings: false })
     try {
       const reason = await findUnsafeContents(zip)
       if (reason !== undefined) return reason
-      return (await hasHiddenEntries(zip, path)) ? 'it has more entries than it states' : undefined
+      return (await hasHiddenZipEntries(zip, path)) ? 'it has more entries than it states' : undefined
     } finally {
       zip.close()
     }
   } catch (error) {
     // The disk failed, which says nothing about the zip.
     if (error instanceof Error && 'code' in error && /^E[A-Z0-9]+$/.test(String(error.code))) throw error
-    return `it is not a readable zip: ${messageOf(error)}`.slice(0, 300)
+    return `it is not a readable zip: ${getErrorMessage(error)}`.slice(0, 300)
   }
 }
 
@@ -77,10 +77,10 @@ function findUnsafeEntry(entry: Entry, name: string): string | undefined {
 }
 
 function isSpecialFile(entry: Entry): boolean {
-  return ![0, REGULAR, DIRECTORY].includes((findUnixMode(entry) ?? 0) & FILE_TYPE)
+  return ![0, REGULAR, DIRECTORY].includes((getZipEntryUnixMode(entry) ?? 0) & FILE_TYPE)
 }
 
 /** Undefined unless Unix or macOS made the entry. Clients ignore the modes of other systems. */
-export function findUnixMode({ versionMadeBy, externalFileAttributes }: Entry): number | undefined {
+export function getZipEntryUnixMode({ versionMadeBy, externalFileAttributes }: Entry): number | undefined {
   return MADE_ON_UNIX.includes(versionMadeBy >> 8) ? externalFileAttributes >>> 16 : undefined
 }

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
-import { loadText } from '../../base/files/text-file.ts'
-import { archiveName, type Program } from '../protocol/programs.ts'
-import type { ReleaseClaim, SigningKey } from '../protocol/release-claim.ts'
-import { MAKER_KEYS } from './maker-keys.ts'
+import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { type MirroredProgram, programArchiveName } from '../protocol/programs.ts'
+import type { SigningKey, UnverifiedRelease } from '../protocol/release-claim.ts'
+import { VENDOR_SIGNING_KEYS } from './maker-keys.ts'
 import { readSigningKeys } from './signing-keys.ts'
 
 /**
@@ -10,15 +10,15 @@ import { readSigningKeys } from './signing-keys.ts'
  * keys, so it may be published. `setting` names the file in messages.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readProgramKeys(
-  program: Program,
+export async function readProgramSigningKeys(
+  program: MirroredProgram,
   file: string | undefined,
   setting: string,
 ): Promise<SigningKey> {
-  if (file === undefined) return { asciiArmor: MAKER_KEYS[program.name], document: {} }
+  if (file === undefined) return { asciiArmor: VENDOR_SIGNING_KEYS[program.name], document: {} }
   const invalid = (problem: string) =>
     new MirrorError('CONFIGURATION', `${setting}: ${file} ${problem}`, { key: setting })
-  const loaded = await loadText(file)
+  const loaded = await tryReadTextFile(file)
   if ('problem' in loaded) throw invalid(loaded.problem)
   const { readable, unreadable } = await readSigningKeys([{ asciiArmor: loaded.text, document: {} }])
   if (unreadable.length > 0) throw invalid(`is not the output of "gpg --export --armor" (${unreadable[0]})`)
@@ -29,10 +29,15 @@ export async function readProgramKeys(
  * Overrides the keys and file names in a program's release metadata. The names matter because a vendor signs many
  * versions and products with one key.
  */
-export function bindClaim(release: ReleaseClaim, program: Program, version: string, keys: SigningKey): ReleaseClaim {
+export function enforceProgramKeysAndNames(
+  release: UnverifiedRelease,
+  program: MirroredProgram,
+  version: string,
+  keys: SigningKey,
+): UnverifiedRelease {
   const platforms = release.platforms.map((each) =>
     each.kind === 'published'
-      ? { ...each, signingKeys: [keys], filename: archiveName(program, version, each.platform) }
+      ? { ...each, signingKeys: [keys], filename: programArchiveName(program, version, each.platform) }
       : each,
   )
   return { ...release, platforms }

@@ -2,8 +2,8 @@ import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
 import type { SignaturePacket } from 'openpgp'
-import { MirrorError, messageOf } from '../../base/errors.ts'
-import { decodeByGuess } from '../../base/files/guess-encoding.ts'
+import { getErrorMessage, MirrorError } from '../../base/errors.ts'
+import { decodeWithGuessedEncoding } from '../../base/files/guess-encoding.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 
@@ -13,12 +13,12 @@ const ARMORED = /-----BEGIN PGP SIGNATURE-----.*?-----END PGP SIGNATURE-----/gs
 const ADVICE = 'Create one with "terramirror export --sign-key" or "gpg --detach-sign"'
 
 /** The error for an import that is rejected as a whole. `reason` ends with what to do. */
-export function unverified(reason: string, cause?: unknown): MirrorError<'EXPORT_UNVERIFIED'> {
+export function unverifiedExportError(reason: string, cause?: unknown): MirrorError<'EXPORT_UNVERIFIED'> {
   return new MirrorError('EXPORT_UNVERIFIED', `nothing was imported: ${reason}`, {}, cause)
 }
 
 /** Where the signature of an export can be. The tar may have been compressed after it was signed. */
-export function listSignatureNames(path: string): string[] {
+export function listPossibleSignaturePaths(path: string): string[] {
   const tar = path.replace(/\.(?:gz|zstd?)$/i, '').replace(/\.(?:tgz|tzst)$/i, '.tar')
   return [...new Set([path, tar])].flatMap((name) => [`${name}.asc`, `${name}.sig`])
 }
@@ -26,7 +26,8 @@ export function listSignatureNames(path: string): string[] {
 /** The signature files beside an export. */
 export async function findSignatureFiles(path: string): Promise<string[]> {
   const found: string[] = []
-  for (const name of listSignatureNames(path)) if ((await stat(name).catch(() => undefined))?.isFile()) found.push(name)
+  for (const name of listPossibleSignaturePaths(path))
+    if ((await stat(name).catch(() => undefined))?.isFile()) found.push(name)
   return found
 }
 
@@ -44,22 +45,23 @@ export async function readSignatureFiles(files: readonly string[]): Promise<Uint
 
 async function readSignatureFile(file: string): Promise<Uint8Array> {
   const bytes = await buffer(createReadStream(file, { end: MAX_FILE_BYTES })).catch((error: unknown) => {
-    throw unverified(`the signature ${file} cannot be read (${describeErrno(error)})`, error)
+    throw unverifiedExportError(`the signature ${file} cannot be read (${describeErrno(error)})`, error)
   })
-  if (bytes.length > MAX_FILE_BYTES) throw unverified(`${file} is too large for a detached signature. ${ADVICE}`)
+  if (bytes.length > MAX_FILE_BYTES)
+    throw unverifiedExportError(`${file} is too large for a detached signature. ${ADVICE}`)
   const { openpgp } = await loadOpenPgp()
   const packets = new openpgp.PacketList<SignaturePacket>()
-  packets.push(...(await parseSignatures(bytes, file)))
+  packets.push(...(await parseDetachedSignatures(bytes, file)))
   return packets.write()
 }
 
 /** Reads at least one detached signature: binary, armored or in base64. @throws MirrorError `EXPORT_UNVERIFIED` */
-export async function parseSignatures(file: Uint8Array, name: string): Promise<SignaturePacket[]> {
+export async function parseDetachedSignatures(file: Uint8Array, name: string): Promise<SignaturePacket[]> {
   const { openpgp, config } = await loadOpenPgp()
-  const given = decodeByGuess(Buffer.from(file))
+  const given = decodeWithGuessedEncoding(Buffer.from(file))
   const isBase64 = /^[\w\s+/=-]+$/.test(given) && !given.includes('-----BEGIN')
   const bytes = isBase64 ? Buffer.from(given, 'base64') : file
-  const text = isBase64 ? decodeByGuess(Buffer.from(bytes)) : given
+  const text = isBase64 ? decodeWithGuessedEncoding(Buffer.from(bytes)) : given
   // Editors and email change line endings and indentation.
   const blocks = text.replaceAll(/[^\S\r\n]*(?:\r*\n|\r)[^\S\r\n]*/g, '\n').match(ARMORED)
   try {
@@ -75,7 +77,7 @@ export async function parseSignatures(file: Uint8Array, name: string): Promise<S
     if (packets.length === 0) throw new Error('it has no signature of a supported version')
     return packets
   } catch (error) {
-    const reason = file.length === 0 ? 'it is empty' : messageOf(error).slice(0, 100)
-    throw unverified(`${name} is not a detached OpenPGP signature (${reason}). ${ADVICE}`, error)
+    const reason = file.length === 0 ? 'it is empty' : getErrorMessage(error).slice(0, 100)
+    throw unverifiedExportError(`${name} is not a detached OpenPGP signature (${reason}). ${ADVICE}`, error)
   }
 }

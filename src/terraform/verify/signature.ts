@@ -1,6 +1,6 @@
 import type { Key, KeyID, SignaturePacket, Subkey } from 'openpgp'
-import { MirrorError, messageOf } from '../../base/errors.ts'
-import type { Signer } from '../protocol/authentication.ts'
+import { getErrorMessage, MirrorError } from '../../base/errors.ts'
+import type { VerifiedSigner } from '../protocol/authentication.ts'
 import type { SigningKey } from '../protocol/release-claim.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 import { readSigningKeys } from './signing-keys.ts'
@@ -33,11 +33,11 @@ export async function verifySignature(
   signature: Uint8Array,
   keys: readonly SigningKey[],
   rules: SignatureRules,
-): Promise<Signer> {
+): Promise<VerifiedSigner> {
   const packets = await readSignature(signature, rules)
   const { readable, unreadable } = await readSigningKeys(keys)
   const reasons = new Set<string>()
-  let expired: Signer | undefined
+  let expired: VerifiedSigner | undefined
   let issuerIsReadable = false
   for (const packet of packets) {
     for (const key of readable) {
@@ -46,18 +46,18 @@ export async function verifySignature(
       issuerIsReadable = true
       try {
         await assertMadeBy(data, packet, key)
-        const signer = await checkSigner({ packet, key, issuer }, rules)
+        const signer = await assertKeyMaySign({ packet, key, issuer }, rules)
         // A renewed copy of the same key may follow, so keep looking before reporting an expired key.
         if (!signer.keyExpired) return signer
         expired ??= signer
       } catch (error) {
-        reasons.add(`${hexOf(key.getKeyID())}: ${messageOf(error).slice(0, 200)}`)
+        reasons.add(`${formatKeyId(key.getKeyID())}: ${getErrorMessage(error).slice(0, 200)}`)
       }
     }
   }
   if (expired !== undefined) return expired
   if (!issuerIsReadable)
-    reasons.add(`no readable key has id ${packets.map((packet) => hexOf(packet.issuerKeyID)).join(', ')}`)
+    reasons.add(`no readable key has id ${packets.map((packet) => formatKeyId(packet.issuerKeyID)).join(', ')}`)
   if (!issuerIsReadable && unreadable.length > 0) throw keyUnreadable([...reasons, ...unreadable], rules)
   throw invalid([...reasons], rules)
 }
@@ -72,7 +72,7 @@ async function readSignature(bytes: Uint8Array, rules: SignatureRules): Promise<
     const known = packets.filter((packet) => packet instanceof openpgp.SignaturePacket)
     if (known.length > 0) return known.slice(0, MAX_SIGNATURE_PACKETS)
   } catch (error) {
-    throw invalid([`not a readable OpenPGP signature: ${messageOf(error).slice(0, 200)}`], rules, error)
+    throw invalid([`not a readable OpenPGP signature: ${getErrorMessage(error).slice(0, 200)}`], rules, error)
   }
   throw invalid(['the file contains no signature of a supported version'], rules)
 }
@@ -85,7 +85,7 @@ function findFormatProblem(bytes: Uint8Array): string | undefined {
   return armored ? 'the signature is armored, and clients accept only binary signatures' : 'not an OpenPGP signature'
 }
 
-export interface Candidate {
+export interface SignerCandidate {
   readonly packet: SignaturePacket
   readonly key: Key
   /** The primary key or the sub-key whose id the packet names. */
@@ -93,13 +93,16 @@ export interface Candidate {
 }
 
 /** Throws an Error with the reason unless the key was allowed to sign. Does not verify the signature itself. */
-export async function checkSigner({ packet, key, issuer }: Candidate, rules: SignatureRules): Promise<Signer> {
+export async function assertKeyMaySign(
+  { packet, key, issuer }: SignerCandidate,
+  rules: SignatureRules,
+): Promise<VerifiedSigner> {
   const { openpgp, config } = await loadOpenPgp()
   // With no date, binding and flags are checked and every revocation counts, also "retired" and "superseded".
   await key.getSigningKey(packet.issuerKeyID, null, undefined, config)
   const signedAt = packet.created
   if (signedAt === null) throw new Error('the signature has no creation time')
-  const expiresAt = await expiryOf(key, issuer)
+  const expiresAt = await getKeyExpirationTime(key, issuer)
   const now = rules.now.getTime()
   if (signedAt.getTime() > now + (rules.clockToleranceMs ?? CLOCK_TOLERANCE_MS))
     throw new Error(`the signature is from the future (${signedAt.toISOString()}), so check this machine's clock first`)
@@ -111,7 +114,7 @@ export async function checkSigner({ packet, key, issuer }: Candidate, rules: Sig
     throw new Error(`the key expired on ${new Date(expiresAt).toISOString()}, and expired keys are rejected here`)
   }
   return {
-    keyId: hexOf(key.getKeyID()),
+    keyId: formatKeyId(key.getKeyID()),
     fingerprint: key.getFingerprint(),
     userId: key.getUserIDs()[0] ?? '',
     signedAt: signedAt.toISOString(),
@@ -121,7 +124,7 @@ export async function checkSigner({ packet, key, issuer }: Candidate, rules: Sig
 }
 
 async function assertMadeBy(binary: Uint8Array, packet: SignaturePacket, key: Key): Promise<void> {
-  await (await startVerifying(binary, packet, key)).verified
+  await (await startSignatureVerification(binary, packet, key)).verified
 }
 
 /**
@@ -129,7 +132,7 @@ async function assertMadeBy(binary: Uint8Array, packet: SignaturePacket, key: Ke
  * Takes one packet and one key, because the library tries only the first key with a matching id, which may be an old
  * copy. Passes no date, because a renewed key would then fail for everything that it signed before its renewal.
  */
-export async function startVerifying(
+export async function startSignatureVerification(
   binary: Uint8Array | ReadableStream<Uint8Array>,
   packet: SignaturePacket,
   key: Key,
@@ -151,7 +154,7 @@ export async function startVerifying(
 }
 
 /** The earlier expiration of the primary key and the subkey, in milliseconds. May be Infinity. */
-export async function expiryOf(key: Key, issuer: Key | Subkey): Promise<number> {
+export async function getKeyExpirationTime(key: Key, issuer: Key | Subkey): Promise<number> {
   const { openpgp, config } = await loadOpenPgp()
   const ends = [await key.getExpirationTime(undefined, config)]
   // @ts-expect-error The declaration leaves out the null that means "no date".
@@ -165,7 +168,7 @@ function isWeak(key: Key | Subkey): boolean {
   return bits !== undefined && bits < WEAK_BITS && (algorithm.startsWith('rsa') || algorithm === 'dsa')
 }
 
-export function hexOf(keyId: KeyID): string {
+export function formatKeyId(keyId: KeyID): string {
   return keyId.toHex().toUpperCase()
 }
 

@@ -1,10 +1,10 @@
 import type { Key } from 'openpgp'
-import { messageOf } from '../../base/errors.ts'
+import { getErrorMessage } from '../../base/errors.ts'
 import type { SigningKey } from '../protocol/release-claim.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 
 /** The keys that an origin lists, as far as they could be read. */
-export interface SigningKeys {
+export interface ParsedSigningKeys {
   /** In the order listed. One entry may contain several keys. */
   readonly readable: readonly Key[]
   /** One reason for each entry, or each armored block, that could not be read. */
@@ -21,7 +21,7 @@ const END = '-----END PGP PUBLIC KEY BLOCK-----'
  * spaces, text around the armor, several blocks in one entry, and a binary key in a Latin-1 string. Never throws for a
  * bad key. At most 64 keys and 1 MB of text are read; what is beyond counts as unreadable.
  */
-export async function readSigningKeys(entries: readonly SigningKey[]): Promise<SigningKeys> {
+export async function readSigningKeys(entries: readonly SigningKey[]): Promise<ParsedSigningKeys> {
   const readable: Key[] = []
   const unreadable: string[] = []
   let budget = MAX_TEXT_LENGTH
@@ -34,7 +34,7 @@ export async function readSigningKeys(entries: readonly SigningKey[]): Promise<S
     const results = await Promise.allSettled(readEntry(asciiArmor))
     for (const result of results) {
       if (result.status === 'fulfilled') readable.push(...result.value)
-      else unreadable.push(`key ${index + 1}: ${messageOf(result.reason).slice(0, 200)}`)
+      else unreadable.push(`key ${index + 1}: ${getErrorMessage(result.reason).slice(0, 200)}`)
     }
   }
   return { readable: readable.slice(0, MAX_KEYS), unreadable }

@@ -1,6 +1,6 @@
 import type { KeyID, PrivateKey, Signature } from 'openpgp'
 import { loadOpenPgp } from './openpgp-config.ts'
-import { type Candidate, startVerifying } from './signature.ts'
+import { type SignerCandidate, startSignatureVerification } from './signature.ts'
 
 /*
  * Detached signatures over data that does not fit in memory. The library hashes a stream as a side effect of someone
@@ -16,7 +16,7 @@ export interface StreamSigner {
 }
 
 /** `keyId` names the primary key or a subkey, which must be decrypted. @throws Error if it cannot sign */
-export async function startSigning(key: PrivateKey, keyId: KeyID): Promise<StreamSigner> {
+export async function createStreamSigner(key: PrivateKey, keyId: KeyID): Promise<StreamSigner> {
   const { openpgp } = await loadOpenPgp()
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>()
   const message = await openpgp.createMessage({ binary: readable })
@@ -38,9 +38,12 @@ export async function startSigning(key: PrivateKey, keyId: KeyID): Promise<Strea
 /**
  * Undefined if the candidate's key made its signature over `data`, and otherwise the reason. @throws what `data` throws
  */
-export async function findMismatch(data: AsyncIterable<Uint8Array>, { packet, key }: Candidate): Promise<unknown> {
+export async function findSignatureMismatch(
+  data: AsyncIterable<Uint8Array>,
+  { packet, key }: SignerCandidate,
+): Promise<unknown> {
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>()
-  const verifying = await startVerifying(readable, packet, key)
+  const verifying = await startSignatureVerification(readable, packet, key)
   let hasFailed = false
   const result = verifying.verified.then(
     () => undefined,

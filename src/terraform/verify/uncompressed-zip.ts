@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream'
 import { createInflateRaw } from 'node:zlib'
 import { type Entry, openPromise } from 'yauzl'
 import type { PackageHash } from '../protocol/package-hash.ts'
-import { hash1 } from './package-h1.ts'
+import { computeH1Hash } from './package-h1.ts'
 
 /** Without zip64. */
 const MAX_BYTES = 0xfffffffe
@@ -80,7 +80,7 @@ async function* unpack(members: readonly Member[], read: ReadRange): AsyncGenera
     }
     contents.set(name, { sha256: hash.digest('hex') })
   }
-  return hash1([...contents.keys()], contents)
+  return computeH1Hash([...contents.keys()], contents)
 }
 
 /**

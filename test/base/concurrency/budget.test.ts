@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { Budget } from '../../../src/base/concurrency/budget.ts'
-import { errorResponse } from '../../../src/server/http/responses/error-response.ts'
+import { ResourceBudget } from '../../../src/base/concurrency/budget.ts'
+import { toErrorResponse } from '../../../src/server/http/responses/error-response.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-function createBudget(): Budget {
-  return new Budget({ name: 'test bytes', total: 10, maxWaitMs: 1_000, maxWaiting: 2 })
+function createBudget(): ResourceBudget {
+  return new ResourceBudget({ name: 'test bytes', total: 10, maxWaitMs: 1_000, maxWaiting: 2 })
 }
 
 async function isPending(work: Promise<unknown>): Promise<boolean> {
@@ -38,7 +38,7 @@ test('a timeout or a full queue gives 503 with Retry-After and the name of the l
   await vi.advanceTimersByTimeAsync(1_000)
   for (const error of await Promise.all(failures)) {
     const body = expect.stringContaining('test bytes')
-    expect(errorResponse(error, '')).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body })
+    expect(toErrorResponse(error, '')).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body })
   }
   all[Symbol.dispose]()
   expect(await isPending(budget.acquire(10))).toBe(false)

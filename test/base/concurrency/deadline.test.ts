@@ -1,10 +1,10 @@
 import { getEventListeners } from 'node:events'
 import { describe, expect, it, vi } from 'vitest'
 import { createDeadline, settledWithin } from '../../../src/base/concurrency/deadline.ts'
-import { waitFor } from '../../../src/server/mirror/patience.ts'
-import { failureOf, settle, widget } from '../../server/mirror/parts-fixture.ts'
+import { awaitOriginOrTimeout } from '../../../src/server/mirror/patience.ts'
+import { captureRejection, flushEventLoop, widgetProviderAddress } from '../../server/mirror/parts-fixture.ts'
 
-const what = { name: 'the thing', hostname: widget.hostname }
+const what = { name: 'the thing', hostname: widgetProviderAddress.hostname }
 const never = new Promise<never>(() => undefined)
 
 function timeouts(): number {
@@ -14,15 +14,15 @@ function timeouts(): number {
 describe('waiting for shared work with a deadline', () => {
   it("returns the work's result, or rethrows its error", async () => {
     const { signal } = new AbortController()
-    expect(await waitFor(Promise.resolve(7), signal, what)).toBe(7)
+    expect(await awaitOriginOrTimeout(Promise.resolve(7), signal, what)).toBe(7)
     const cause = new Error('down')
-    expect(await failureOf(waitFor(Promise.reject(cause), signal, what))).toBe(cause)
+    expect(await captureRejection(awaitOriginOrTimeout(Promise.reject(cause), signal, what))).toBe(cause)
   })
 
   it('times out with an error that names the work and its origin, while the work continues', async () => {
     const controller = new AbortController()
     const work = Promise.withResolvers<number>()
-    const waiting = failureOf(waitFor(work.promise, controller.signal, what))
+    const waiting = captureRejection(awaitOriginOrTimeout(work.promise, controller.signal, what))
     controller.abort()
     const error = await waiting
     expect(error).toMatchObject({ code: 'UPSTREAM_TIMEOUT', fields: { host: 'registry.example.test' } })
@@ -32,16 +32,18 @@ describe('waiting for shared work with a deadline', () => {
   })
 
   it('times out immediately if the deadline has already passed', async () => {
-    expect(await failureOf(waitFor(never, AbortSignal.abort(), what))).toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
+    expect(await captureRejection(awaitOriginOrTimeout(never, AbortSignal.abort(), what))).toMatchObject({
+      code: 'UPSTREAM_TIMEOUT',
+    })
   })
 
   it('removes its abort listener from the signal', async () => {
     const controller = new AbortController()
     const { signal } = controller
-    await waitFor(Promise.resolve(), signal, what)
-    await failureOf(waitFor(Promise.reject(new Error('down')), signal, what))
+    await awaitOriginOrTimeout(Promise.resolve(), signal, what)
+    await captureRejection(awaitOriginOrTimeout(Promise.reject(new Error('down')), signal, what))
     expect(getEventListeners(signal, 'abort')).toEqual([])
-    const waiting = failureOf(waitFor(never, signal, what))
+    const waiting = captureRejection(awaitOriginOrTimeout(never, signal, what))
     expect(getEventListeners(signal, 'abort').length).toBe(1)
     controller.abort()
     await waiting
@@ -52,9 +54,9 @@ describe('waiting for shared work with a deadline', () => {
     const unhandled = vi.fn()
     process.on('unhandledRejection', unhandled)
     const work = Promise.withResolvers<never>()
-    await failureOf(waitFor(work.promise, AbortSignal.abort(), what))
+    await captureRejection(awaitOriginOrTimeout(work.promise, AbortSignal.abort(), what))
     work.reject(new Error('late'))
-    await settle()
+    await flushEventLoop()
     process.off('unhandledRejection', unhandled)
     expect(unhandled).not.toHaveBeenCalled()
   })

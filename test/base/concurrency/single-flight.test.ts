@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { SingleFlight } from '../../../src/base/concurrency/single-flight.ts'
-import { ClientWork } from '../../../src/server/mirror/client-work.ts'
-import { settle } from '../../server/mirror/parts-fixture.ts'
+import { ClientFetchTracker } from '../../../src/server/mirror/client-work.ts'
+import { flushEventLoop } from '../../server/mirror/parts-fixture.ts'
 
 it('concurrent callers with the same key share one run and its result', async () => {
   await fc.assert(
@@ -62,7 +62,7 @@ it('a failure without a caller causes no unhandled rejection', async () => {
     new SingleFlight<never>().run('key', async () => {
       throw new Error('nobody waits')
     })
-    await settle()
+    await flushEventLoop()
     expect(unhandled).toEqual([])
   } finally {
     process.off('unhandledRejection', record)
@@ -77,7 +77,7 @@ it('idle waits for all work, including work that starts meanwhile or fails', asy
     await gate.promise
     ended.push('first')
     flights.run('second', async () => {
-      await settle()
+      await flushEventLoop()
       ended.push('second')
       throw new Error('down')
     })
@@ -109,9 +109,9 @@ describe('cancellation of shared work', () => {
     const [a, b] = [new AbortController(), new AbortController()]
     const first = flights.run('key', work, a.signal)
     const second = flights.run('key', work, b.signal)
-    await settle()
+    await flushEventLoop()
     a.abort(new Error('a left'))
-    await settle()
+    await flushEventLoop()
     expect(signals.map(({ aborted }) => aborted)).toEqual([false])
     b.abort(new Error('b left'))
     const third = flights.run('key', async () => undefined)
@@ -127,7 +127,7 @@ describe('cancellation of shared work', () => {
     const leaving = new AbortController()
     flights.run('key', work, leaving.signal)
     flights.run('key', work)
-    await settle()
+    await flushEventLoop()
     leaving.abort()
     expect(signals.map(({ aborted }) => aborted)).toEqual([false])
   })
@@ -138,7 +138,7 @@ describe('cancellation of shared work', () => {
     const leaving = new AbortController()
     const { done } = flights.run('key', work, leaving.signal)
     flights.run('key', work, leaving.signal)
-    await settle()
+    await flushEventLoop()
     leaving.abort(new Error('left'))
     await expect(done).rejects.toThrow('left')
     const late = flights.run('late', async (_, signal) => signal.throwIfAborted(), leaving.signal)
@@ -155,14 +155,14 @@ describe('cancellation of shared work', () => {
     const waiting = flights.idle().then(() => {
       idle = true
     })
-    await settle()
+    await flushEventLoop()
     expect(idle).toBe(false)
     gate.resolve()
     await waiting
   })
 
   it('shared work is counted as client work once, when the first client joins', async () => {
-    const clientWork = new ClientWork()
+    const clientWork = new ClientFetchTracker()
     const changes: number[] = []
     clientWork.count = (change) => void changes.push(change)
     const flights = new SingleFlight<void>({ clientWork })

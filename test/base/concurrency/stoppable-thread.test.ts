@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
 import { StoppableThread } from '../../../src/base/concurrency/stoppable-thread.ts'
-import { makeZip, openFolder } from '../../terraform/verify/zip-fixture.ts'
+import { createScratchDirectory, makeZip } from '../../terraform/verify/zip-fixture.ts'
 
 const source = (path: string) => JSON.stringify(new URL(`../../../src/${path}`, import.meta.url).href)
 
@@ -28,10 +28,10 @@ const HASH = `
   hasher.hash('a.zip')`
 
 const UNPACK = `
-  import { unpackInThread } from ${source('terraform/module-archive/unpack-thread.ts')}
+  import { unpackModuleInWorker } from ${source('terraform/module-archive/unpack-thread.ts')}
   const cancel = new AbortController()
   const job = { path: 'a.zip', spoolPath: 'spool', limits: { files: 10, unpackedBytes: 1000 } }
-  const unpacking = unpackInThread(job, cancel.signal).catch(() => {})`
+  const unpacking = unpackModuleInWorker(job, cancel.signal).catch(() => {})`
 
 describe('a worker thread that is creating a zlib stream', () => {
   test.each([
@@ -40,7 +40,7 @@ describe('a worker thread that is creating a zlib stream', () => {
     ['when unpacking is cancelled', UNPACK, 'cancel.abort(); await unpacking'],
     ['when the process exits', UNPACK, 'process.exit(0)'],
   ])('does not crash the process %s', async (_name, start, stop) => {
-    await using folder = await openFolder()
+    await using folder = await createScratchDirectory()
     await folder.write('a.zip', await makeZip([['file', 'content']]))
     const script = `${start}
       const channel = new BroadcastChannel('zlib')
@@ -56,11 +56,11 @@ describe('a worker thread that is creating a zlib stream', () => {
 })
 
 test('a thread that never returns to its event loop is terminated', async () => {
-  await using folder = await openFolder()
+  await using folder = await createScratchDirectory()
   const script = `
     import { parentPort } from 'node:worker_threads'
-    import { exitWhenAsked } from ${source('base/concurrency/stoppable-thread.ts')}
-    exitWhenAsked()
+    import { exitThreadOnStopRequest } from ${source('base/concurrency/stoppable-thread.ts')}
+    exitThreadOnStopRequest()
     parentPort.postMessage('stuck')
     for (;;);`
   const entry = pathToFileURL(await folder.write('stuck.mjs', Buffer.from(script)))

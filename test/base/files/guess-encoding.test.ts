@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { decodeByGuess } from '../../../src/base/files/guess-encoding.ts'
+import { decodeWithGuessedEncoding } from '../../../src/base/files/guess-encoding.ts'
 
 const TEXT = '# Café “5 €”'
 
@@ -12,9 +12,9 @@ test.each([
   ['UTF-16BE with a mark', Buffer.from(`\ufeff${TEXT}`, 'utf16le').swap16()],
   ['Windows-1252', Buffer.from('# Caf\xe9 \x935 \x80\x94', 'latin1')],
 ])('the encoding %s is detected', (_, bytes) => {
-  expect(decodeByGuess(bytes)).toBe(TEXT)
+  expect(decodeWithGuessedEncoding(bytes)).toBe(TEXT)
 })
 
 test('one damaged byte leaves the rest of a UTF-8 file readable', () => {
-  expect(decodeByGuess(Buffer.concat([Buffer.from(TEXT), Buffer.from([0xff])]))).toBe(`${TEXT}\ufffd`)
+  expect(decodeWithGuessedEncoding(Buffer.concat([Buffer.from(TEXT), Buffer.from([0xff])]))).toBe(`${TEXT}\ufffd`)
 })

@@ -1,13 +1,13 @@
-import { followLauncher, restartWithPackedNode } from '../../../src/base/runtime/packed-node.ts'
+import { receiveLauncherSignals, restartWithBundledNode } from '../../../src/base/runtime/packed-node.ts'
 
 /* A program behind the launcher. It prints each signal that it listens for, and SIGUSR2 makes it exit with 7. */
 
 if (process.connected) {
-  followLauncher()
+  receiveLauncherSignals()
   for (const signal of process.argv.slice(2)) process.on(signal, () => console.log(signal))
   process.on('SIGUSR2', () => process.exit(7))
   setInterval(() => undefined, 60_000)
   console.log('ready')
 } else {
-  restartWithPackedNode()
+  restartWithBundledNode()
 }

@@ -12,17 +12,17 @@ import { pino } from 'pino'
 import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { openTlsIdentity, type TlsIdentity, type TlsSettings } from '../../../src/base/tls/tls-identity.ts'
-import { createTestAuthority, type TestAuthority } from '../../fixtures/tls-fixture.ts'
+import { createTestCa, type TestCa } from '../../fixtures/tls-fixture.ts'
 
 type Pair = { cert: string; key: string }
 const POLL_MS = 10
 
 let directory: string
-let ca: TestAuthority
+let ca: TestCa
 let first: Pair
 let second: Pair
 beforeAll(async () => {
-  ca = await createTestAuthority()
+  ca = await createTestCa()
   first = await ca.issue(['localhost', 'first.test'])
   second = await ca.issue(['localhost', 'second.test'])
 })

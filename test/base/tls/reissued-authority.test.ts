@@ -13,7 +13,7 @@ import { issueServerCertificate } from '../../../src/base/tls/server-certificate
 import { openTlsIdentity, type TlsIdentityOptions } from '../../../src/base/tls/tls-identity.ts'
 import { DAY_MS } from '../../../src/base/tls/x509-library.ts'
 import { findPrivateCa } from '../../../src/client/mirror-trust.ts'
-import { openListener } from '../../../src/server/listener/listener.ts'
+import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
 
@@ -32,7 +32,7 @@ async function serve(names: string[], options: Partial<TlsIdentityOptions> = {},
   const log = pino({ level: 'warn' }, { write: (line: string) => warnings.push(JSON.parse(line).msg) })
   const usual = { stateDir, dataDir: stateDir, listenHost: '::', machineName: 'builder', log }
   const identity = await openTlsIdentity({ tls: { auto: true, names }, ...usual, ...options })
-  const listener = await openListener({
+  const listener = await openHttpListener({
     address: { host, port: 0 },
     key: 'listen',
     identity,

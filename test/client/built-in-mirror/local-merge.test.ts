@@ -3,7 +3,7 @@ import { readFile, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { mergeDataDirectory } from '../../../src/client/built-in-mirror/local-merge.ts'
-import { Laptop } from '../laptop.ts'
+import { TestLaptop } from '../laptop.ts'
 
 type Files = Record<string, string>
 
@@ -21,7 +21,7 @@ function cached(version: string, digests: Files): Files {
 
 /** Merges, and returns the target's content of the files in `expected`. The `older` side gets older timestamps. */
 async function merge(from: Files, to: Files, expected: Files, older: 'from' | 'to' = 'to'): Promise<Files> {
-  await using laptop = await Laptop.create()
+  await using laptop = await TestLaptop.create()
   const directories = { from: await laptop.project(from), to: await laptop.project(to) }
   for (const name of Object.keys({ from, to }[older])) await utimes(join(directories[older], name), 0, 1)
   await mergeDataDirectory(directories.from, directories.to)

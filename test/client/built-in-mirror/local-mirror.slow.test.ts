@@ -7,25 +7,31 @@ import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { findClients } from '../../clients.ts'
-import { GitStage, itemOf } from '../../fixtures/git-stage.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
-import { readOnly } from '../../packaging/stranger.ts'
+import { GitTestbed, getGitItemName } from '../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
+import { withReadOnlyMount } from '../../packaging/stranger.ts'
 import { hasPrograms, prefers, runsAsRoot } from '../../prerequisites.ts'
 import { PROGRAM } from '../../programs.ts'
-import { commandOf, finish, Laptop, type RunOptions, requireProviders } from '../laptop.ts'
+import {
+  formatRequiredProviders,
+  getClientCommandName,
+  type LaptopRunOptions,
+  TestLaptop,
+  waitForProcessResult,
+} from '../laptop.ts'
 
 const [first] = findClients()
 const EVERYTHING = {
   'main.tf':
-    requireProviders({ widget: '1.0.0' }) +
-    moduleCalls({
-      registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
-      https: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
+    formatRequiredProviders({ widget: '1.0.0' }) +
+    formatModuleCalls({
+      registry: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' },
+      https: { source: `${getGitItemName('plain')}.git?ref=v1.0.0` },
     }),
 }
-const WIDGET = { 'main.tf': requireProviders({ widget: '1.0.0' }) }
-const GADGET = { 'main.tf': requireProviders({ gadget: '1.0.0' }) }
+const WIDGET = { 'main.tf': formatRequiredProviders({ widget: '1.0.0' }) }
+const GADGET = { 'main.tf': formatRequiredProviders({ gadget: '1.0.0' }) }
 const PRIVATE = `user-${process.geteuid?.()}`
 const OTHER_PROXY = { NO_PROXY: '.corp.example' }
 /** It has the same host name, and all its processes end with its command. */
@@ -34,36 +40,40 @@ const WITHOUT_NETWORK = [...CONTAINER, '--net', 'sh', '-c', 'ip link set lo up &
 const hasContainers = prefers('PID namespaces', spawnSync('env', [...CONTAINER, 'true']).status === 0)
 
 /** Starts a job that runs its command when the result is called. */
-async function startJob(laptop: Laptop, command: readonly string[], options: RunOptions & { prefix?: string[] }) {
+async function startJob(
+  laptop: TestLaptop,
+  command: readonly string[],
+  options: LaptopRunOptions & { prefix?: string[] },
+) {
   const script = ['sh', '-c', 'echo started; read _; exec "$@"', 'sh', ...command]
   const child = laptop.start([...(options.prefix ?? []), ...PROGRAM, 'exec', '--', ...script], options)
   await once(child.stdout as Readable, 'readable')
-  return () => finish(child)
+  return () => waitForProcessResult(child)
 }
 
-async function listProcesses(laptop: Laptop, options?: RunOptions): Promise<string[]> {
+async function listProcesses(laptop: TestLaptop, options?: LaptopRunOptions): Promise<string[]> {
   return (await laptop.terramirror(['local', 'status'], options)).stdout.match(/(?<=as process )\d+/g) ?? []
 }
 
 describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
-  let stage: GitStage
-  const init = [first ? commandOf(first) : '', 'init']
+  let stage: GitTestbed
+  const init = [first ? getClientCommandName(first) : '', 'init']
 
   beforeAll(async () => {
-    stage = await GitStage.open()
+    stage = await GitTestbed.open()
     for (const name of ['registered', 'plain']) await stage.publish(name)
     stage.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
-      location: `${itemOf('registered')}.git?ref=v1.0.0`,
+      location: `${getGitItemName('registered')}.git?ref=v1.0.0`,
     })
     for (const name of ['widget', 'gadget']) await stage.origin.publish({ provider: `acme/${name}`, version: '1.0.0' })
   })
   beforeEach(() => stage.origin.reset())
   afterAll(() => stage?.[Symbol.asyncDispose]())
 
-  async function configured(): Promise<Laptop> {
-    const laptop = await Laptop.create(first)
+  async function configured(): Promise<TestLaptop> {
+    const laptop = await TestLaptop.create(first)
     await laptop.configureBuiltIn(stage.origin)
     return laptop
   }
@@ -82,7 +92,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   test('offers a new release within seconds', async () => {
     await using laptop = await configured()
     await stage.origin.publish({ provider: 'acme/fresh', version: '1.0.0' })
-    const cwd = await laptop.project({ 'main.tf': requireProviders({ fresh: '~> 1.0' }) })
+    const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ fresh: '~> 1.0' }) })
     await laptop.exec(init, { cwd })
     await stage.origin.publish({ provider: 'acme/fresh', version: '1.1.0' })
     const upgrade = async () => (await laptop.exec([...init, '-upgrade'], { cwd })).stdout
@@ -119,11 +129,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
       expect(run.summary).toContain('1 cache hit, 0 downloads')
     }
     expect(await listProcesses(laptop)).toEqual(both)
-    await laptop.configureBuiltIn(stage.origin, { policy: { providers: { exclude: [`${HOST}/acme/gadget`] } } })
+    await laptop.configureBuiltIn(stage.origin, {
+      policy: { providers: { exclude: [`${REGISTRY_HOST}/acme/gadget`] } },
+    })
     expect((await laptop.exec(init, { cwd: await laptop.project(GADGET) })).code).toBe(1)
 
     await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
-    const purged = await laptop.terramirror(['purge', '--local', '--yes', `${HOST}/acme/gadget`])
+    const purged = await laptop.terramirror(['purge', '--local', '--yes', `${REGISTRY_HOST}/acme/gadget`])
     expect(purged).toMatchObject({ code: 0 })
     expect(await readdir(join(laptop.cache, 'extra'))).toEqual([])
     const offline = await laptop.exec(init, { cwd: await laptop.project(EVERYTHING) })
@@ -147,7 +159,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   test("lets an operator's command finish before it stops", async () => {
     await using laptop = await configured()
     stage.origin.fault({ kind: 'archive' }, { delayMs: 2_000 })
-    const warming = laptop.terramirror(['warm', '--local', `${HOST}/acme/gadget`])
+    const warming = laptop.terramirror(['warm', '--local', `${REGISTRY_HOST}/acme/gadget`])
     await stage.origin.until(() => stage.origin.count('archive') > 0)
     expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
     expect(await warming).toMatchObject({ code: 0, stderr: expect.not.stringContaining('Warning') })
@@ -192,7 +204,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
 
   test('moves the items and pins of a world-writable cache to a private subdirectory', async () => {
     await using laptop = await configured()
-    await laptop.terramirror(['warm', '--local', `${HOST}/acme/gadget@1.0.0`, '--pin', 'base'])
+    await laptop.terramirror(['warm', '--local', `${REGISTRY_HOST}/acme/gadget@1.0.0`, '--pin', 'base'])
     await laptop.terramirror(['local', 'stop'])
     await chmod(laptop.cache, 0o777)
     const list = await laptop.terramirror(['list', '--local'])
@@ -209,7 +221,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   ])('prepares providers on a shared volume that %s', async (_, setup, directory, warns) => {
     await using laptop = await configured()
     await mkdir(laptop.cache, { recursive: true })
-    await finish(laptop.start(['sh', '-c', `chmod 777 .; ${setup}`], { cwd: laptop.cache }))
+    await waitForProcessResult(laptop.start(['sh', '-c', `chmod 777 .; ${setup}`], { cwd: laptop.cache }))
     const run = await laptop.exec(init, { cwd: await laptop.project(GADGET) })
     await laptop.terramirror(['local', 'stop'])
     expect(run.summary).toContain('1 provider prepared')
@@ -218,7 +230,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   })
 
   test.runIf(runsAsRoot())('uses a private subdirectory of a volume that a group can write to', async () => {
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await mkdir(laptop.cache, { recursive: true })
     await chown(laptop.cache, 0, 2000)
     await chmod(laptop.cache, 0o2775)
@@ -241,25 +253,27 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   })
 
   test('suggests TERRAMIRROR_CACHE_DIR if the cache directory is unusable', async () => {
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     const rejected = (text: string) => ({ stderr: expect.stringMatching(new RegExp(`${text}.*TERRAMIRROR_CACHE_DIR`)) })
     await mkdir(laptop.cache, { recursive: true })
     expect(await laptop.exec(['true'], { env: { HOME: '/dev/null' } })).toMatchObject(rejected('ENOTDIR'))
     if (!runsAsRoot() || !hasContainers) return
     await chmod(laptop.cache, 0o775)
-    const command = readOnly(laptop.cache, [...PROGRAM, 'exec', '--', 'true'])
-    expect(await finish(laptop.start(command))).toMatchObject(rejected('EROFS'))
+    const command = withReadOnlyMount(laptop.cache, [...PROGRAM, 'exec', '--', 'true'])
+    expect(await waitForProcessResult(laptop.start(command))).toMatchObject(rejected('EROFS'))
     await chown(laptop.cache, 2000, 2000)
     await chmod(laptop.cache, 0o755)
     expect(await laptop.exec(['true'])).toMatchObject(rejected('belongs to another user'))
   })
 
   test("keeps none of its first caller's file descriptors and secrets, and is shared despite unrelated variables", async () => {
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await laptop.write({ '.config/terramirror/config.yaml': '# For CI_JOBS\nupstream: { retries: 0 }\n' })
     // The pipe of standard output closes only when no process has it.
     const command = ['bash', '-c', '"$@" 200>&1', 'bash', ...PROGRAM, 'exec', '--', 'true']
-    expect((await finish(laptop.start(command, { env: { AWS_SECRET_ACCESS_KEY: 'secret' } }))).code).toBe(0)
+    expect((await waitForProcessResult(laptop.start(command, { env: { AWS_SECRET_ACCESS_KEY: 'secret' } }))).code).toBe(
+      0,
+    )
     const { pid } = (await laptop.readBuiltInMirrorState()) ?? {}
     expect(await readFile(`/proc/${pid}/environ`, 'utf8')).not.toContain('AWS_SECRET')
     await laptop.exec(['true'], { env: { _: '/usr/bin/make', CI: 'other' } })
@@ -267,7 +281,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   })
 
   test('reports the invalid setting that prevents it from starting', async () => {
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await laptop.write({ '.config/terramirror/config.yaml': 'listen: { port: 80 }\n' })
     expect(await laptop.exec(['true'])).toMatchObject({
       code: 1,

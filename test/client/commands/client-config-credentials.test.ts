@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
 
 function run(line: string, token = '') {
   return runCommand(['client-config', ...line.split(' ')], { TERRAMIRROR_TOKEN: token })
@@ -52,7 +52,7 @@ test('--jwt selects the audience of the jobs, not that of the login', async () =
 })
 
 test('a generated CI job expands only its token, and writes the file to a private directory', async () => {
-  await using folder = await makeTempFolder()
+  await using folder = await createTempDirectory()
   const url = 'https://mirror.example.com/$(pwd)/$PATH/'
   const [script] = parse((await run(`--job gitlab --token --base-url ${url}`)).stdout).init.script
   const show = 'terraform() { stat -c %a "$(dirname "$TF_CLI_CONFIG_FILE")"; cat "$TF_CLI_CONFIG_FILE"; }\n'

@@ -1,6 +1,6 @@
 import { Command, CommanderError } from 'commander'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { addClientConfig } from '../../../src/client/commands/client-config.ts'
+import { addClientConfigCommand } from '../../../src/client/commands/client-config.ts'
 import { CommandError } from '../../../src/command-line/command-error.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 
@@ -29,7 +29,7 @@ async function run(...args: string[]): Promise<Run> {
       stderr += text
     },
   })
-  addClientConfig(program)
+  addClientConfigCommand(program)
   try {
     await program.parseAsync(['client-config', ...args], { from: 'user' })
     return { code: 0, stdout, stderr }

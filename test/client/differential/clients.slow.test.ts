@@ -4,37 +4,44 @@ import { buffer } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { ZipFile } from 'yazl'
 import { findClients, findPrograms } from '../../clients.ts'
-import { itemOf } from '../../fixtures/git-stage.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { commandOf, finish, type Laptop, LOCK_FILE, type Run, requireProviders } from '../laptop.ts'
-import { listFiles, normalize } from './observations.ts'
-import { World } from './world.ts'
+import {
+  formatRequiredProviders,
+  getClientCommandName,
+  type LaptopRunResult,
+  LOCK_FILE,
+  type TestLaptop,
+  waitForProcessResult,
+} from '../laptop.ts'
+import { normalizeClientOutput, snapshotDirectory } from './observations.ts'
+import { ExecComparisonFixture } from './world.ts'
 
 const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find(({ product }) => product === name) ?? [])
 const [terragrunt = ''] = findPrograms('terragrunt')
 const MODES = { 'terraform-provider-widget_v1.0.0': 0o100775, LICENSE: 0o100444, 'docs/README': 0o100600 }
 const MAIN =
-  requireProviders({ widget: '1.0.0' }) +
-  moduleCalls({
-    registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
-    git: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
+  formatRequiredProviders({ widget: '1.0.0' }) +
+  formatModuleCalls({
+    registry: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' },
+    git: { source: `${getGitItemName('plain')}.git?ref=v1.0.0` },
   })
 const WITH_INPUT = 'variable "instance-count" {\n  default = 1\n}\noutput "count" {\n  value = var.instance-count\n}\n'
 
 describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', () => {
-  let world: World
+  let world: ExecComparisonFixture
 
   beforeAll(async () => {
-    world = await World.open()
+    world = await ExecComparisonFixture.open()
     const { stage } = world
     await stage.publish('plain')
     stage.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
-      location: `${itemOf('plain')}.git?ref=v1.0.0`,
+      location: `${getGitItemName('plain')}.git?ref=v1.0.0`,
     })
     const zip = new ZipFile()
     for (const [name, mode] of Object.entries(MODES)) zip.addBuffer(Buffer.from(name), name, { mode })
@@ -50,25 +57,27 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
   afterAll(() => world?.[Symbol.asyncDispose]())
 
   describe.each(clients)('$name', (client) => {
-    const name = commandOf(client)
-    let laptop: Laptop
+    const name = getClientCommandName(client)
+    let laptop: TestLaptop
     let lock: string
 
     beforeAll(async () => {
       laptop = await world.addUser(client)
       Object.assign(laptop.env, { TG_TF_PATH: name, TG_NO_COLOR: 'true', TG_NO_AUTO_PROVIDER_CACHE_DIR: 'true' })
       const cwd = await laptop.project({ 'main.tf': MAIN })
-      await finish(laptop.start([name, 'init'], { cwd }))
+      await waitForProcessResult(laptop.start([name, 'init'], { cwd }))
       lock = await readFile(join(cwd, LOCK_FILE), 'utf8')
     })
     afterAll(() => laptop?.[Symbol.asyncDispose]())
 
     async function compare(command: readonly string[], files: Record<string, string>, env = {}) {
       const cwd = await laptop.project({ 'main.tf': MAIN, ...files })
-      const observe = async (run: Run) => {
+      const observe = async (run: LaptopRunResult) => {
         // The mirror serves a registry module as an archive, which has modes of its own and no git directory.
-        const found = Object.entries(await listFiles(cwd)).filter(([path]) => !path.includes('modules/registry/'))
-        return { output: normalize(run), files: Object.fromEntries(found) }
+        const found = Object.entries(await snapshotDirectory(cwd)).filter(
+          ([path]) => !path.includes('modules/registry/'),
+        )
+        return { output: normalizeClientOutput(run), files: Object.fromEntries(found) }
       }
       return await world.compare(laptop, command, { cwd, env, observe })
     }
@@ -113,7 +122,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
         'terragrunt.hcl': 'inputs = {\n  instance-count = 3\n}\n',
       })
       const command = [terragrunt, 'plan', '-detailed-exitcode', '-no-color']
-      const { code, stdout } = await world.compare(laptop, command, { cwd, observe: normalize })
+      const { code, stdout } = await world.compare(laptop, command, { cwd, observe: normalizeClientOutput })
       expect({ code, stdout }).toEqual({ code: 2, stdout: expect.stringContaining('count = "3"') })
     })
 
@@ -123,7 +132,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
         const cwd = await laptop.project({ 'main.tf': MAIN, 'terragrunt.hcl': '' })
         const env = {
           TG_PROVIDER_CACHE: '1',
-          TG_PROVIDER_CACHE_REGISTRY_NAMES: HOST,
+          TG_PROVIDER_CACHE_REGISTRY_NAMES: REGISTRY_HOST,
           https_proxy: 'http://127.0.0.1:1',
         }
         const { code, stderr, summary } = await laptop.exec([terragrunt, 'init'], { cwd, env })
@@ -145,7 +154,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
     ])('reads the CLI configuration %s, and still uses the mirror', async (_, script) => {
       const files = { 'own.tfrc': CACHE, 'cache/.keep': '' }
       const { observed, directConnections } = await compare(['sh', '-c', script], files)
-      expect(Object.keys(observed.files)).toContain(`cache/${HOST}`)
+      expect(Object.keys(observed.files)).toContain(`cache/${REGISTRY_HOST}`)
       expect(directConnections).toBe(0)
     })
 
@@ -167,11 +176,11 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
     test('the summary reports a client that bypasses the mirror', async () => {
       const wrapper = `#!/bin/sh\nTF_CLI_CONFIG_FILE=/dev/null exec "${client.program}" "$@"\n`
       const cwd = await laptop.project({ 'main.tf': MAIN, [name]: wrapper })
-      await finish(laptop.start(['chmod', '+x', name], { cwd }))
+      await waitForProcessResult(laptop.start(['chmod', '+x', name], { cwd }))
       expect((await laptop.exec([`./${name}`, 'init'], { cwd })).summary).toContain(
-        `Bypassed the mirror: ${HOST}/acme/widget; ${HOST}/acme/net/aws`,
+        `Bypassed the mirror: ${REGISTRY_HOST}/acme/widget; ${REGISTRY_HOST}/acme/net/aws`,
       )
-      const other = await laptop.project({ 'main.tf': requireProviders({ widget: '1.0.0' }) })
+      const other = await laptop.project({ 'main.tf': formatRequiredProviders({ widget: '1.0.0' }) })
       expect((await laptop.exec(['env', join(cwd, name), 'init'], { cwd: other })).summary).toContain('bypassed')
     })
   })

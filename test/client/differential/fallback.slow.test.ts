@@ -3,31 +3,32 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients } from '../../clients.ts'
-import { itemOf, operate } from '../../fixtures/git-stage.ts'
+import { getGitItemName, runAdminCommand } from '../../fixtures/git-stage.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { fetchModule, moduleCalls } from '../../fixtures/module-client.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles, formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { commandOf, type Laptop, LOCK_FILE, requireProviders } from '../laptop.ts'
-import { World } from './world.ts'
+import { formatRequiredProviders, getClientCommandName, LOCK_FILE, type TestLaptop } from '../laptop.ts'
+import { ExecComparisonFixture } from './world.ts'
 
 const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find(({ product }) => product === name) ?? [])
 const TOKEN = 'for-the-origin'
-const WIDGET = requireProviders({ widget: '1.0.0' })
-const callModule = (name: string) => moduleCalls({ m: { source: `${HOST}/acme/${name}/aws`, version: '1.0.0' } })
+const WIDGET = formatRequiredProviders({ widget: '1.0.0' })
+const callModule = (name: string) =>
+  formatModuleCalls({ m: { source: `${REGISTRY_HOST}/acme/${name}/aws`, version: '1.0.0' } })
 const mayGoDirect = async (mirror: TestMirror, address: string) =>
   (await mirror.request(`/v1/client/direct?address=${address}&version=1.0.0`)).json().allowed
 
 describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin", () => {
-  let world: World
+  let world: ExecComparisonFixture
 
   beforeAll(async () => {
     const config = {
-      origins: { [HOST]: { token: TOKEN } },
+      origins: { [REGISTRY_HOST]: { token: TOKEN } },
       archives: { maxSize: '100kB' },
     }
-    world = await World.open(config, { tokens: { [HOST]: TOKEN } })
+    world = await ExecComparisonFixture.open(config, { tokens: { [REGISTRY_HOST]: TOKEN } })
     const { origin } = world.stage
     await origin.publish({
       provider: 'acme/widget',
@@ -41,32 +42,36 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
   afterAll(() => world?.[Symbol.asyncDispose]())
 
   test.each([
-    ['allowedHosts', { origins: { [HOST]: { allowedHosts: [] } } }],
+    ['allowedHosts', { origins: { [REGISTRY_HOST]: { allowedHosts: [] } } }],
     ['an in-house origin', { origins: { 'own.example.test': { filesystem: './none' } } }, 'own.example.test'],
     ['a sealed mirror', { mode: 'sealed' }],
-    ['a policy', { policy: { modules: { exclude: [`${HOST}/acme/*/*`] } } }],
-  ])('the mirror denies a direct download from the origin with %s', async (_, config, host = HOST) => {
+    ['a policy', { policy: { modules: { exclude: [`${REGISTRY_HOST}/acme/*/*`] } } }],
+  ])('the mirror denies a direct download from the origin with %s', async (_, config, host = REGISTRY_HOST) => {
     await using mirror = await world.stage.start(config)
     expect(await mayGoDirect(mirror, `${host}/acme/local/aws`)).toBe(false)
   })
 
   test('the mirror denies a direct download of a module that it has fetched before', async () => {
     await world.stage.publish('seen')
-    world.stage.origin.publishModule({ module: 'acme/seen/aws', version: '1.0.0', location: `${itemOf('seen')}.git` })
-    await using mirror = await world.stage.start({ origins: { [HOST]: { token: TOKEN } } })
-    expect(await mayGoDirect(mirror, `${HOST}/acme/seen/aws`)).toBe(true)
-    await fetchModule(mirror, 'acme/seen/aws', '1.0.0')
-    expect((await operate(mirror, 'purge', `${HOST}/acme/seen/aws`, '--yes')).code).toBe(0)
-    expect(await mayGoDirect(mirror, `${HOST}/acme/seen/aws`)).toBe(false)
+    world.stage.origin.publishModule({
+      module: 'acme/seen/aws',
+      version: '1.0.0',
+      location: `${getGitItemName('seen')}.git`,
+    })
+    await using mirror = await world.stage.start({ origins: { [REGISTRY_HOST]: { token: TOKEN } } })
+    expect(await mayGoDirect(mirror, `${REGISTRY_HOST}/acme/seen/aws`)).toBe(true)
+    await fetchModuleFiles(mirror, 'acme/seen/aws', '1.0.0')
+    expect((await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/acme/seen/aws`, '--yes')).code).toBe(0)
+    expect(await mayGoDirect(mirror, `${REGISTRY_HOST}/acme/seen/aws`)).toBe(false)
   })
 
   describe.each(clients)('$name', (client) => {
-    const init = [commandOf(client), 'init']
-    let laptop: Laptop
+    const init = [getClientCommandName(client), 'init']
+    let laptop: TestLaptop
 
     beforeAll(async () => {
       laptop = await world.addUser(client)
-      await laptop.write({ '.terraformrc': `credentials "${HOST}" {\n  token = "${TOKEN}"\n}\n` })
+      await laptop.write({ '.terraformrc': `credentials "${REGISTRY_HOST}" {\n  token = "${TOKEN}"\n}\n` })
     })
     afterAll(() => laptop?.[Symbol.asyncDispose]())
 
@@ -82,15 +87,15 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
     test("exec downloads from the origin if the mirror has no space or cannot fetch a module's source", async () => {
       const { code, summary } = await compare(WIDGET + callModule('local'))
       expect(code).toBe(0)
-      expect(summary).toContain(`${HOST}/acme/widget (the mirror failed with STORAGE_FULL)`)
-      expect(summary).toContain(`${HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`)
+      expect(summary).toContain(`${REGISTRY_HOST}/acme/widget (the mirror failed with STORAGE_FULL)`)
+      expect(summary).toContain(`${REGISTRY_HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`)
     })
 
     test('exec does not fall back to the origin unless the mirror allows it', async () => {
-      await using strict = await world.stage.start({ origins: { [HOST]: { token: TOKEN, allowedHosts: [] } } })
+      await using strict = await world.stage.start({ origins: { [REGISTRY_HOST]: { token: TOKEN, allowedHosts: [] } } })
       await using other = await world.addUser(client)
       await other.useMirror(strict)
-      const env = { [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
+      const env = { [`TF_TOKEN_${REGISTRY_HOST.replaceAll('.', '_')}`]: TOKEN }
       expect(
         await other.exec(init, { cwd: await other.project({ 'main.tf': callModule('local') }), env }),
       ).toMatchObject({

@@ -9,29 +9,29 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../../clients.ts'
-import type { GitRepository } from '../../fixtures/git-source-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import type { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms, runsAsRoot } from '../../prerequisites.ts'
-import { commandOf, finish, type Laptop, type Run } from '../laptop.ts'
-import { World } from './world.ts'
+import { getClientCommandName, type LaptopRunResult, type TestLaptop, waitForProcessResult } from '../laptop.ts'
+import { ExecComparisonFixture } from './world.ts'
 
 const [client] = findClients()
 const [terragrunt = ''] = findPrograms('terragrunt')
 const LOGIN = 'oauth2:git-token'
-const BASE = `https://${HOST}/git/acme`
+const BASE = `https://${REGISTRY_HOST}/git/acme`
 const ARCHIVE = 'the real archive\n'
 
 type Setting = readonly [key: string, value: string]
 /** The ways in which people give git its credentials. */
 const CREDENTIALS: Readonly<Record<string, readonly Setting[]>> = {
-  'a rule without a slash': [[`url.https://${LOGIN}@${HOST}.insteadOf`, `https://${HOST}`]],
-  'a rule for the owner': [[`url.https://${LOGIN}@${HOST}/git/acme/.insteadOf`, `${BASE}/`]],
+  'a rule without a slash': [[`url.https://${LOGIN}@${REGISTRY_HOST}.insteadOf`, `https://${REGISTRY_HOST}`]],
+  'a rule for the owner': [[`url.https://${LOGIN}@${REGISTRY_HOST}/git/acme/.insteadOf`, `${BASE}/`]],
   'a rule to ssh': [
-    [`url.git@${HOST}:.insteadOf`, `https://${HOST}/`],
+    [`url.git@${REGISTRY_HOST}:.insteadOf`, `https://${REGISTRY_HOST}/`],
     ['core.sshCommand', '~/ssh'],
   ],
-  'a header': [[`http.https://${HOST}/.extraHeader`, `Authorization: Basic ${btoa(LOGIN)}`]],
+  'a header': [[`http.https://${REGISTRY_HOST}/.extraHeader`, `Authorization: Basic ${btoa(LOGIN)}`]],
   'a helper': [['credential.helper', '!echo username=oauth2; echo password=git-token; :']],
 }
 /** Shell commands that put the settings where git finds them. */
@@ -43,20 +43,20 @@ const SETTING_LOCATIONS: Readonly<Record<string, (settings: readonly Setting[]) 
 }
 
 describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
-  const name = client ? commandOf(client) : ''
-  let world: World
-  let laptop: Laptop
-  let live: GitRepository
-  let large: GitRepository
+  const name = client ? getClientCommandName(client) : ''
+  let world: ExecComparisonFixture
+  let laptop: TestLaptop
+  let live: TestGitRepository
+  let large: TestGitRepository
 
   beforeAll(async () => {
-    world = await World.open({ policy: { git: { exclude: [`${HOST}/git/acme/banned`] } } })
+    world = await ExecComparisonFixture.open({ policy: { git: { exclude: [`${REGISTRY_HOST}/git/acme/banned`] } } })
     laptop = await world.addUser(client)
     const { stage } = world
     const paths: string[] = []
     const publish = async (
       name: string,
-      { submodule, login }: { submodule?: GitRepository & { url: string }; login?: string } = {},
+      { submodule, login }: { submodule?: TestGitRepository & { url: string }; login?: string } = {},
     ) => {
       const repository = await stage.publish(name, { 'main.tf': `# ${name}` })
       if (submodule !== undefined) {
@@ -97,12 +97,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
 
   function callModules(...names: string[]): Promise<string> {
     const calls = names.map((each) => [each, { source: `git::${BASE}/${each}.git` }])
-    return laptop.project({ 'main.tf': moduleCalls(Object.fromEntries(calls)) })
+    return laptop.project({ 'main.tf': formatModuleCalls(Object.fromEntries(calls)) })
   }
 
   /** Compares the files of all modules, and the settings of their repositories. */
   function compareModules(cwd: string, script: string) {
-    const observe = async ({ stdout }: Run) => {
+    const observe = async ({ stdout }: LaptopRunResult) => {
       const files = globSync('.terraform/modules/**/{*.tf,*.zip,.git/config}', { cwd }).sort()
       return [stdout.split('\n').sort(), ...(await Promise.all(files.map((file) => readFile(join(cwd, file), 'utf8'))))]
     }
@@ -126,7 +126,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     const script = SETTING_LOCATIONS.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]]) ?? ''
     const { observed, summary } = await compareModules(await callModules('open'), script)
     expect(observed).toContain('# live')
-    expect(summary).toContain(`Bypassed the mirror: ${HOST}/git/acme/open`)
+    expect(summary).toContain(`Bypassed the mirror: ${REGISTRY_HOST}/git/acme/open`)
   })
 
   test('follows an insteadOf rule in a conditional include', async () => {
@@ -166,7 +166,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     live.git('update-ref', 'refs/pull/3/head', 'HEAD')
     const git = 'git -C .terraform/modules/live'
     const script = `${name} get >&2; ${git} fetch -q origin '+refs/pull/*:refs/pr/*'; ${git} for-each-ref refs/pr`
-    const options = { cwd: await callModules('live'), observe: ({ stdout }: Run) => stdout }
+    const options = { cwd: await callModules('live'), observe: ({ stdout }: LaptopRunResult) => stdout }
     expect((await world.compare(laptop, ['sh', '-ec', script], options)).stdout).toContain('refs/pr/3/head')
   })
 
@@ -194,8 +194,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   function callRegistryModule(repository: string): Promise<string> {
     const location = `git::${BASE}/${repository}.git?ref=v1.0.0`
     world.stage.origin.publishModule({ module: `acme/${repository}/aws`, version: '1.0.0', location })
-    const call = { source: `${HOST}/acme/${repository}/aws`, version: '1.0.0' }
-    return laptop.project({ 'main.tf': moduleCalls({ first: call, second: call }) })
+    const call = { source: `${REGISTRY_HOST}/acme/${repository}/aws`, version: '1.0.0' }
+    return laptop.project({ 'main.tf': formatModuleCalls({ first: call, second: call }) })
   }
 
   test.runIf(hasPrograms('git-lfs'))('gets the LFS files of a registry module, or warns that it cannot', async () => {
@@ -209,9 +209,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       )
     const { observed, summary } = await world.compare(laptop, ['sh', '-ec', `${script}; ${name} get`], { cwd, observe })
     expect(observed.filter((each) => each === ARCHIVE)).toHaveLength(2)
-    expect(summary).toContain(`Bypassed the mirror: ${HOST}/acme/large/aws (for its Git LFS files)`)
+    expect(summary).toContain(`Bypassed the mirror: ${REGISTRY_HOST}/acme/large/aws (for its Git LFS files)`)
 
-    const copy = `${script}; mkdir copy; ${name} -chdir=copy init -from-module=${HOST}/acme/large/aws >&2; cat copy/code.zip`
+    const copy = `${script}; mkdir copy; ${name} -chdir=copy init -from-module=${REGISTRY_HOST}/acme/large/aws >&2; cat copy/code.zip`
     expect((await laptop.exec(['sh', '-ec', copy], { cwd })).stdout).toContain(ARCHIVE)
 
     await large.commit({ 'main.tf': '# not reviewed' })
@@ -232,7 +232,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   test("clones a registry module with the user's credentials if the mirror has none", async () => {
     const script = SETTING_LOCATIONS.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
     const { code, summary } = await compareModules(await callRegistryModule('private'), script)
-    expect({ code, summary }).toEqual({ code: 0, summary: expect.stringContaining(`mirror: ${HOST}/acme/private/aws`) })
+    expect({ code, summary }).toEqual({
+      code: 0,
+      summary: expect.stringContaining(`mirror: ${REGISTRY_HOST}/acme/private/aws`),
+    })
   })
 
   test('does not fetch a repository that the policy denies', async () => {
@@ -266,13 +269,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     function compareScript(cwd: string, script: string) {
       const { PATH = '' } = laptop.env
       const get = `get() { ${name} get >&2; find .terraform -name '*.tf' -o -name '*.zip' | sort | xargs cat; }`
-      const options = { cwd, observe: ({ stdout }: Run) => stdout }
+      const options = { cwd, observe: ({ stdout }: LaptopRunResult) => stdout }
       return world.compare(laptop, ['sh', '-ec', `PATH=$0; ${get}; ${script}`, PATH], options)
     }
 
     test('gets modules and submodules through the mirror, whatever proxy and git settings the script exports', async () => {
       const cwd = await laptop.project({
-        'main.tf': moduleCalls({ outer: { source: `git::${BASE}/outer.git?ref=main` } }),
+        'main.tf': formatModuleCalls({ outer: { source: `git::${BASE}/outer.git?ref=main` } }),
       })
       const script = `export NO_PROXY=.corp.example http_proxy=http://127.0.0.1:1; ${SETTING_LOCATIONS.variables?.([['safe.directory', '*']])}
         get; git -C .terraform/modules/outer pull -q`
@@ -295,9 +298,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     test.each(['GIT_SSH=~/ssh', `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
       'uses %s for a private repository that the mirror cannot fetch',
       async (variable) => {
-        const source = (each: string) => ({ source: `git::ssh://git@${HOST}/git/acme/${each}.git` })
+        const source = (each: string) => ({ source: `git::ssh://git@${REGISTRY_HOST}/git/acme/${each}.git` })
         const cwd = await laptop.project({
-          'main.tf': moduleCalls({ open: source('open'), private: source('private') }),
+          'main.tf': formatModuleCalls({ open: source('open'), private: source('private') }),
         })
         const run = await compareScript(cwd, `export ${variable}; get`)
         expect(run).toMatchObject({
@@ -313,7 +316,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect((await compareScript(await callModules('open'), `${rule}; get`)).observed).toBe('# live')
     })
 
-    test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
+    test.each([`${BASE}/live.git`, `git@${REGISTRY_HOST}:git/acme/live.git`])(
       'pushes and fetches pull request refs directly at the host: %s',
       async (url) => {
         const script = `git clone -q -c core.sshCommand=~/ssh ${url} .terraform/modules/own; cd .terraform/modules/own
@@ -426,13 +429,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     })
   })
 
-  test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
+  test.each([`${BASE}/live.git`, `git@${REGISTRY_HOST}:git/acme/live.git`])(
     "behaves as it does without exec in the user's own repository: %s",
     async (url) => {
       const cwd = await laptop.project({ 'README.md': '' })
       const git = 'git -C repository'
       const setup = `git clone -q -c core.sshCommand=~/ssh -c user.name=a -c user.email=a@example.test ${url} repository`
-      await finish(laptop.start(['sh', '-c', setup], { cwd }))
+      await waitForProcessResult(laptop.start(['sh', '-c', setup], { cwd }))
       // The mirror would not have the pushed branch yet, because its clock stands still.
       await laptop.exec(['git', 'ls-remote', url])
       const script = `${git} remote -v; ${git} config --list; ${git} push -q origin HEAD:pushed; ${git} fetch -q --prune

@@ -1,10 +1,10 @@
 import { hash } from 'node:crypto'
 import { lstat, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { LOCK_FILE, type Run } from '../laptop.ts'
+import { type LaptopRunResult, LOCK_FILE } from '../laptop.ts'
 
 /** Each file below a directory, with its mode and content. In a git directory, only `config` and `HEAD` count. */
-export async function listFiles(directory: string): Promise<Record<string, string>> {
+export async function snapshotDirectory(directory: string): Promise<Record<string, string>> {
   const names = (await readdir(directory, { recursive: true })).filter(
     (name) => !/\.git\/(?!config$|HEAD$)|\.lock$|\.terragrunt-(?:source|module)-\w+$/.test(name),
   )
@@ -20,7 +20,7 @@ export async function listFiles(directory: string): Promise<Record<string, strin
 }
 
 /** Without times, the source of a download, and whether the client found a version in the lock file. */
-export function normalize({ stdout, stderr }: Run): string[] {
+export function normalizeClientOutput({ stdout, stderr }: LaptopRunResult): string[] {
   return `${stdout}\n${stderr}`
     .replaceAll(/^[\d:.]{12} /gm, '')
     .replaceAll(/ \((?:unauthenticated|(?:self-)?signed.*?)\)/g, '')

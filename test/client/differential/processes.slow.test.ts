@@ -6,15 +6,15 @@ import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { PROJECT } from '../../../packaging/bundle.ts'
-import { RUN_UNCHANGED } from '../../../src/base/runtime/run-unchanged.ts'
+import { PROJECT_ROOT } from '../../../packaging/bundle.ts'
+import { ENV_PRESERVING_EXEC_SCRIPT } from '../../../src/base/runtime/run-unchanged.ts'
 import { findPrograms } from '../../clients.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { bufferBody, jsonReply } from '../../fixtures/origin/reply.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { MAIN, PROGRAM } from '../../programs.ts'
-import { finish, type Laptop } from '../laptop.ts'
-import { World } from './world.ts'
+import { PROGRAM, PROGRAM_ENTRY_POINT } from '../../programs.ts'
+import { type TestLaptop, waitForProcessResult } from '../laptop.ts'
+import { ExecComparisonFixture } from './world.ts'
 
 /** Stands in for the clients and for git, and saves what it was started with. */
 const PROBE = `#!/bin/sh
@@ -26,10 +26,10 @@ sh -c 'cd /proc/$PPID/fd && for fd in $(ls -v); do [ $fd -lt 3 -o $fd -ef "$0" ]
 wait
 echo output; echo error >&2; exit 2
 `
-const LAUNCHER = join(PROJECT, 'packaging/files/terramirror')
+const LAUNCHER = join(PROJECT_ROOT, 'packaging/files/terramirror')
 /** The first column of the manual's table of the variables that `exec` changes. */
 const [, TABLE = ''] =
-  /^## What the command gets$(.*?)^## /ms.exec(readFileSync(join(PROJECT, 'docs/exec.md'), 'utf8')) ?? []
+  /^## What the command gets$(.*?)^## /ms.exec(readFileSync(join(PROJECT_ROOT, 'docs/exec.md'), 'utf8')) ?? []
 const LISTED = [...TABLE.matchAll(/^\| (`.*?) \|/gm)].flatMap(
   ([, cell = '']) => cell.match(/[A-Z_]{4,}|no_proxy/g) ?? [],
 )
@@ -54,11 +54,11 @@ function startWith(variables: readonly (readonly [string, Buffer])[]): string[] 
 }
 
 describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
-  let world: World
-  let laptop: Laptop
+  let world: ExecComparisonFixture
+  let laptop: TestLaptop
 
   beforeAll(async () => {
-    world = await World.open()
+    world = await ExecComparisonFixture.open()
     laptop = await world.addUser()
     for (const name of ['terraform', 'tofu', 'git']) {
       await laptop.write({ [`bin/${name}`]: PROBE })
@@ -127,7 +127,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     const root = join(laptop.root, 'label=linux x64')
     for (const [link, target] of [
       ['node/bin/node', process.execPath],
-      ['lib/dist', dirname(MAIN)],
+      ['lib/dist', dirname(PROGRAM_ENTRY_POINT)],
     ] as const) {
       await mkdir(dirname(join(root, link)), { recursive: true })
       await symlink(target, join(root, link))
@@ -135,13 +135,13 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     await cp(LAUNCHER, join(root, 'terramirror'))
     await chmod(join(root, 'terramirror'), 0o755)
     await compare(['terraform', 'init'], { program: ['nice', '-n', '0', join(root, 'terramirror')] })
-    expect(await readFile(LAUNCHER, 'utf8')).toContain(RUN_UNCHANGED)
+    expect(await readFile(LAUNCHER, 'utf8')).toContain(ENV_PRESERVING_EXEC_SCRIPT)
   })
 
   test('keeps its environment if Terramirror restarts with its bundled Node.js', async () => {
     const old =
       'data:text/javascript,process.connected||Object.defineProperty(process.versions,"node",{value:"20.0.0"})'
-    await compare(['terraform', 'init'], { program: [process.execPath, '--import', old, MAIN] })
+    await compare(['terraform', 'init'], { program: [process.execPath, '--import', old, PROGRAM_ENTRY_POINT] })
   })
 
   test.each([
@@ -150,8 +150,10 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
       .slice(0, 1)
       .map((program) => [program, 'sh']),
   ])('keeps a variable with a hyphen in its name if sh is %s', async (...shell) => {
-    const script = `${RUN_UNCHANGED}\nterramirror_run`
-    const { stdout, stderr } = await finish(laptop.start([...shell, '-c', script], { env: { 'a-b': "c'd" } }))
+    const script = `${ENV_PRESERVING_EXEC_SCRIPT}\nterramirror_run`
+    const { stdout, stderr } = await waitForProcessResult(
+      laptop.start([...shell, '-c', script], { env: { 'a-b': "c'd" } }),
+    )
     expect({ lines: stdout.split('\n'), stderr }).toEqual({ lines: expect.arrayContaining(["a-b=c'd"]), stderr: '' })
   })
 
@@ -182,17 +184,20 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
 
   test("exec keeps a registry's other services if the user has a token for it", async () => {
     const { origin } = world.stage
-    origin.page(HOST, '/.well-known/terraform.json', {
+    origin.page(REGISTRY_HOST, '/.well-known/terraform.json', {
       status: 302,
       headers: { location: '/moved/services.json' },
       body: bufferBody(''),
     })
-    origin.page(HOST, '/moved/services.json', jsonReply(200, { ...origin.services(), 'tfe.v2': 'api/' }))
+    origin.page(REGISTRY_HOST, '/moved/services.json', jsonReply(200, { ...origin.services(), 'tfe.v2': 'api/' }))
     const read = async (token: string) => {
-      const env = { NODE_EXTRA_CA_CERTS: laptop.env.SSL_CERT_FILE, [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: token }
+      const env = {
+        NODE_EXTRA_CA_CERTS: laptop.env.SSL_CERT_FILE,
+        [`TF_TOKEN_${REGISTRY_HOST.replaceAll('.', '_')}`]: token,
+      }
       return (await laptop.exec(['sh', '-c', 'cat "$TERRAFORM_CONFIG"'], { env })).stdout
     }
-    expect(await read('secret')).toContain(`"tfe.v2" = "https://${HOST}/moved/api/"`)
+    expect(await read('secret')).toContain(`"tfe.v2" = "https://${REGISTRY_HOST}/moved/api/"`)
     expect(await read('')).not.toContain('tfe.v2')
   })
 
@@ -255,6 +260,6 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
 
   test('exec rejects an argument that is not valid UTF-8', async () => {
     const command = ['sh', '-c', '"$@" "$(printf "\\351")"', 'sh', ...PROGRAM, 'exec', '--', 'echo']
-    expect(await finish(laptop.start(command))).toMatchObject({ code: 1, stdout: '' })
+    expect(await waitForProcessResult(laptop.start(command))).toMatchObject({ code: 1, stdout: '' })
   })
 })

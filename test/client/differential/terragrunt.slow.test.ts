@@ -4,12 +4,12 @@ import { chmod, readFile } from 'node:fs/promises'
 import { delimiter, dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findPrograms } from '../../clients.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { PROGRAM } from '../../programs.ts'
-import { type Laptop, LOCK_FILE, type RunOptions, requireProviders } from '../laptop.ts'
-import { World } from './world.ts'
+import { formatRequiredProviders, type LaptopRunOptions, LOCK_FILE, type TestLaptop } from '../laptop.ts'
+import { ExecComparisonFixture } from './world.ts'
 
 const [TERRAFORM, TOFU] = ['registry.terraform.io', 'registry.opentofu.org']
 const TOKEN = 'for-the-origin'
@@ -24,24 +24,27 @@ const LIVE = {
 }
 
 describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))('tfr:// sources under exec', () => {
-  let world: World
-  let laptop: Laptop
+  let world: ExecComparisonFixture
+  let laptop: TestLaptop
 
   beforeAll(async () => {
     const config = {
-      origins: { [HOST]: { token: TOKEN } },
+      origins: { [REGISTRY_HOST]: { token: TOKEN } },
       policy: { modules: { exclude: [`${TOFU}/acme/banned/*`] } },
     }
-    world = await World.open(config, { hosts: [HOST, TERRAFORM, TOFU], tokens: { [HOST]: TOKEN } })
+    world = await ExecComparisonFixture.open(config, {
+      hosts: [REGISTRY_HOST, TERRAFORM, TOFU],
+      tokens: { [REGISTRY_HOST]: TOKEN },
+    })
     const { stage } = world
     const publish = (module: string, location: string) =>
       stage.origin.publishModule({ module, version: '1.0.0', location })
-    for (const host of [HOST, TERRAFORM, TOFU]) {
+    for (const host of [REGISTRY_HOST, TERRAFORM, TOFU]) {
       await stage.publish(host, { 'main.tf': `# ${host}`, 'inner/main.tf': '# inner' })
       for (const name of ['net', 'banned'])
         publish(`${host}/acme/${name}/aws`, `git::https://${host}/git/acme/${host}.git?ref=v1.0.0`)
     }
-    publish(`${HOST}/acme/local/aws`, `git::file://${(await stage.publish('local')).path}`)
+    publish(`${REGISTRY_HOST}/acme/local/aws`, `git::file://${(await stage.publish('local')).path}`)
     const { path } = await stage.publish('large', {
       'main.tf': '',
       '.gitattributes': '*.zip filter=lfs -text\n',
@@ -61,7 +64,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
   })
 
   /** Observes the downloaded files by their paths, so a download directory with another name is a difference. */
-  async function compare(command: readonly string[], files: Record<string, string>, env: RunOptions['env'] = {}) {
+  async function compare(command: readonly string[], files: Record<string, string>, env: LaptopRunOptions['env'] = {}) {
     const cwd = await laptop.project(files)
     const observe = async () => {
       const patterns = [`**/.terragrunt-cache/*/*/{**/main.tf,code.zip,.terragrunt-source-version}`, LOCK_FILE]
@@ -120,24 +123,26 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     })
   })
 
-  const OWN_REGISTRY = { TG_TF_DEFAULT_REGISTRY_HOST: HOST }
+  const OWN_REGISTRY = { TG_TF_DEFAULT_REGISTRY_HOST: REGISTRY_HOST }
   test.each([
     ['TG_TF_REGISTRY_TOKEN', { TG_TF_REGISTRY_TOKEN: TOKEN }],
     ['a credentials block', { TF_CLI_CONFIG_FILE: 'own.tfrc', TG_TF_REGISTRY_TOKEN: 'for-another-registry' }],
   ])("a tfr:/// module that the mirror cannot fetch comes from the user's registry, using %s", async (_, env) => {
     const files = {
       'terragrunt.hcl': unit('tfr:///acme/local/aws?version=1.0.0'),
-      'own.tfrc': `credentials "${HOST}" {\n  token = "${TOKEN}"\n}\n`,
+      'own.tfrc': `credentials "${REGISTRY_HOST}" {\n  token = "${TOKEN}"\n}\n`,
     }
     expect(await compare(INIT, files, { ...OWN_REGISTRY, ...env })).toMatchObject({
       code: 0,
-      summary: expect.stringContaining(`${HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`),
+      summary: expect.stringContaining(
+        `${REGISTRY_HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`,
+      ),
     })
   })
 
   test("the built-in mirror fetches a private tfr:/// module with the user's token", async () => {
     await laptop.configureBuiltIn(world.stage.origin)
-    const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
+    const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', [`TF_TOKEN_${REGISTRY_HOST.replaceAll('.', '_')}`]: TOKEN }
     const { code, summary } = await compare(INIT, PLAIN, env)
     expect({ code, summary }).toEqual({ code: 0, summary: '0 cache hits, 1 download through the built-in mirror' })
   })
@@ -145,8 +150,13 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
   test("no token from Terragrunt's provider cache reaches an origin", async () => {
     const { origin } = world.stage
     await laptop.configureBuiltIn(origin)
-    const cwd = await laptop.project({ 'terragrunt.hcl': '', 'main.tf': requireProviders({ other: '1.0.0' }) })
-    const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', TG_PROVIDER_CACHE: '1', TG_PROVIDER_CACHE_REGISTRY_NAMES: HOST }
+    const cwd = await laptop.project({ 'terragrunt.hcl': '', 'main.tf': formatRequiredProviders({ other: '1.0.0' }) })
+    const env = {
+      ...OWN_REGISTRY,
+      TERRAMIRROR_URL: '',
+      TG_PROVIDER_CACHE: '1',
+      TG_PROVIDER_CACHE_REGISTRY_NAMES: REGISTRY_HOST,
+    }
     await laptop.exec(INIT, { cwd, env })
     const requests = origin.requests.filter(({ url }) => url.includes('/acme/other/'))
     expect(new Set(requests.map(({ headers }) => headers.authorization))).toEqual(new Set([undefined]))
@@ -156,10 +166,10 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     ['SSL_CERT_FILE', {}],
     ['SSL_CERT_DIR', { SSL_CERT_FILE: undefined, SSL_CERT_DIR: '../home' }],
   ])('a tfr://HOST/ source keeps its token and the CA in %s, and is reported as a bypass', async (_, env) => {
-    const files = { 'terragrunt.hcl': unit(`tfr://${HOST}/acme/net/aws?version=1.0.0`) }
+    const files = { 'terragrunt.hcl': unit(`tfr://${REGISTRY_HOST}/acme/net/aws?version=1.0.0`) }
     expect(await compare(INIT, files, { ...env, TG_TF_REGISTRY_TOKEN: TOKEN })).toMatchObject({
       code: 0,
-      summary: expect.stringContaining(`Bypassed the mirror: any download from tfr://${HOST}/`),
+      summary: expect.stringContaining(`Bypassed the mirror: any download from tfr://${REGISTRY_HOST}/`),
     })
   })
 

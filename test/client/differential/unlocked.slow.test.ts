@@ -5,25 +5,39 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients } from '../../clients.ts'
-import { itemOf } from '../../fixtures/git-stage.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { commandOf, finish, type Laptop, LOCK_FILE, type Run, requireProviders } from '../laptop.ts'
-import { listFiles, normalize } from './observations.ts'
-import { World } from './world.ts'
+import {
+  formatRequiredProviders,
+  getClientCommandName,
+  type LaptopRunResult,
+  LOCK_FILE,
+  type TestLaptop,
+  waitForProcessResult,
+} from '../laptop.ts'
+import { normalizeClientOutput, snapshotDirectory } from './observations.ts'
+import { ExecComparisonFixture } from './world.ts'
 
 /** Terraform versions order their steps differently. For the first client, the prepare tests cover most `CASES`. */
 const clients = findClients()
-const ANY_WIDGET = requireProviders({ widget: '>= 1.0.0' })
+const ANY_WIDGET = formatRequiredProviders({ widget: '>= 1.0.0' })
 /** The module allows only an older widget than the root does, and alone needs the gadget. */
-const WITH_MODULE = ANY_WIDGET + moduleCalls({ net: { source: `${HOST}/acme/net/aws`, version: '2.0.0' } })
+const WITH_MODULE =
+  ANY_WIDGET + formatModuleCalls({ net: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '2.0.0' } })
 const STATE = JSON.stringify({
   version: 4,
   serial: 1,
   lineage: 'a',
   resources: [
-    { mode: 'managed', type: 'gadget_a', name: 'a', provider: `provider["${HOST}/acme/gadget"]`, instances: [] },
+    {
+      mode: 'managed',
+      type: 'gadget_a',
+      name: 'a',
+      provider: `provider["${REGISTRY_HOST}/acme/gadget"]`,
+      instances: [],
+    },
   ],
 })
 
@@ -48,34 +62,34 @@ const CASES: readonly Case[] = [
   { name: 'a module that restricts the version', main: WITH_MODULE, summary: prepared(2) },
   {
     name: 'a lock file that lacks a provider',
-    earlier: requireProviders({ widget: '1.0.0' }),
+    earlier: formatRequiredProviders({ widget: '1.0.0' }),
     lock: withComment,
-    main: requireProviders({ widget: '>= 1.0.0', gadget: '~> 1.0' }),
+    main: formatRequiredProviders({ widget: '>= 1.0.0', gadget: '~> 1.0' }),
     summary: prepared(2),
   },
   {
     name: 'a lock file that lacks the provider of a module',
-    earlier: requireProviders({ widget: '1.0.0' }),
+    earlier: formatRequiredProviders({ widget: '1.0.0' }),
     lock: withComment,
     main: WITH_MODULE,
     summary: /1 provider prepared .* Not prepared: \S+gadget 1.0.0 \w+, because .* only a remote module/,
   },
   {
     name: 'an entry without hashes',
-    earlier: requireProviders({ widget: '1.0.0' }),
+    earlier: formatRequiredProviders({ widget: '1.0.0' }),
     lock: (text) => text.replace(/ {2}hashes = \[.*\]\n/s, ''),
     main: ANY_WIDGET,
     summary: prepared(1),
   },
   {
     name: 'a new module that restricts the version, in a directory that is in use',
-    earlier: moduleCalls({ net: { source: `${HOST}/acme/net/aws`, version: '1.0.0' } }),
+    earlier: formatModuleCalls({ net: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' } }),
     main: WITH_MODULE,
     summary: prepared(2),
   },
   {
     name: '-upgrade in a new checkout with a module',
-    earlier: requireProviders({ widget: '1.0.0' }),
+    earlier: formatRequiredProviders({ widget: '1.0.0' }),
     lock: withComment,
     main: WITH_MODULE,
     args: ['-upgrade'],
@@ -83,7 +97,7 @@ const CASES: readonly Case[] = [
   },
   {
     name: '-upgrade in a directory that is in use',
-    earlier: requireProviders({ widget: '1.0.0' }),
+    earlier: formatRequiredProviders({ widget: '1.0.0' }),
     main: ANY_WIDGET,
     args: ['-upgrade'],
     summary: prepared(1),
@@ -98,7 +112,7 @@ const CASES: readonly Case[] = [
   },
   {
     name: 'constraints that nothing meets',
-    main: requireProviders({ widget: '9.0.0', gadget: '1.0.0' }),
+    main: formatRequiredProviders({ widget: '9.0.0', gadget: '1.0.0' }),
     code: 1,
     summary: NOTHING,
   },
@@ -107,7 +121,7 @@ const CASES: readonly Case[] = [
 ]
 
 describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions', () => {
-  let world: World
+  let world: ExecComparisonFixture
   let address: string
   const backendRequests: string[] = []
   const backend = createServer(({ method, url }, response) => {
@@ -116,14 +130,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
   })
 
   beforeAll(async () => {
-    world = await World.open()
+    world = await ExecComparisonFixture.open()
     const { stage } = world
     for (const version of ['1.0.0', '1.1.0', '2.0.0']) await stage.origin.publish({ provider: 'acme/widget', version })
     await stage.origin.publish({ provider: 'acme/gadget', version: '1.0.0' })
     const modules = { '1.0.0': {}, '1.1.0': { widget: '1.0.0' }, '2.0.0': { widget: '< 2.0.0', gadget: '1.0.0' } }
     for (const [version, providers] of Object.entries(modules)) {
-      await stage.publish(`net-${version}`, { 'main.tf': requireProviders(providers) })
-      const location = `${itemOf(`net-${version}`)}.git?ref=v1.0.0`
+      await stage.publish(`net-${version}`, { 'main.tf': formatRequiredProviders(providers) })
+      const location = `${getGitItemName(`net-${version}`)}.git?ref=v1.0.0`
       stage.origin.publishModule({ module: 'acme/net/aws', version, location })
     }
     await once(backend.listen(0, '127.0.0.1'), 'listening')
@@ -135,8 +149,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
   })
 
   describe.each(clients)('$name', (client) => {
-    const init = [commandOf(client), 'init']
-    let laptop: Laptop
+    const init = [getClientCommandName(client), 'init']
+    let laptop: TestLaptop
 
     beforeAll(async () => {
       laptop = await world.addUser(client)
@@ -145,16 +159,16 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
 
     async function initialize(main: string, ...args: string[]): Promise<string> {
       const cwd = await laptop.project({ 'main.tf': main })
-      expect(await finish(laptop.start([...init, ...args], { cwd }))).toMatchObject({ code: 0 })
+      expect(await waitForProcessResult(laptop.start([...init, ...args], { cwd }))).toMatchObject({ code: 0 })
       return cwd
     }
 
     /** Compares the files, the requests to the backend and, with `read`, the output. */
-    function compare(cwd: string, args: readonly string[], { env = {}, read = normalize } = {}) {
+    function compare(cwd: string, args: readonly string[], { env = {}, read = normalizeClientOutput } = {}) {
       backendRequests.length = 0
-      const observe = async (run: Run) => {
+      const observe = async (run: LaptopRunResult) => {
         // The mirror serves a registry module as an archive, which has modes of its own and no git directory.
-        const files = Object.entries(await listFiles(cwd)).filter(([path]) => !path.includes('modules/net/'))
+        const files = Object.entries(await snapshotDirectory(cwd)).filter(([path]) => !path.includes('modules/net/'))
         return { output: read(run), files: Object.fromEntries(files), requests: backendRequests.splice(0) }
       }
       return world.compare(laptop, [...init, ...args], { cwd, env, observe })
@@ -175,8 +189,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
     )
 
     test('keeps the locked hashes if an upgraded module rules out the expected version', async () => {
-      const call = (version: string) => moduleCalls({ net: { source: `${HOST}/acme/net/aws`, version } })
-      const cwd = await initialize(requireProviders({ widget: '1.0.0' }) + call('1.0.0'))
+      const call = (version: string) => formatModuleCalls({ net: { source: `${REGISTRY_HOST}/acme/net/aws`, version } })
+      const cwd = await initialize(formatRequiredProviders({ widget: '1.0.0' }) + call('1.0.0'))
       const lock = (await readFile(join(cwd, LOCK_FILE), 'utf8')).replace('"h1:', '"h1:OtherPlatform=",\n    "h1:')
       await laptop.write({ 'main.tf': ANY_WIDGET + call('~> 1.0'), [LOCK_FILE]: lock }, cwd)
       const { code, stderr } = await compare(cwd, ['-upgrade'], { read: () => [] })
@@ -192,7 +206,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
     })
 
     test('keeps the lock entry of a provider that only the state needs', async () => {
-      const module = moduleCalls({ net: { source: `${HOST}/acme/net/aws`, version: '1.0.0' } })
+      const module = formatModuleCalls({ net: { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' } })
       const cwd = await initialize(BACKEND + module, address)
       await laptop.write({ [LOCK_FILE]: withComment(await readFile(join(cwd, LOCK_FILE), 'utf8')) }, cwd)
       await rm(join(cwd, '.terraform'), { recursive: true })
@@ -202,7 +216,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
     test("completes a lock file that is a read-only hard link, as in Terragrunt's content store", async () => {
       const cwd = await initialize(ANY_WIDGET)
       const script = `rm -r .terraform; grep -v h1: ${LOCK_FILE} >stored; chmod 444 stored; ln -f stored ${LOCK_FILE}; "$@"`
-      const options = { cwd, wrapper: ['sh', '-ec', script, 'sh'], observe: () => listFiles(cwd) }
+      const options = { cwd, wrapper: ['sh', '-ec', script, 'sh'], observe: () => snapshotDirectory(cwd) }
       expect((await world.compare(laptop, init, options)).summary).toMatch(prepared(1))
     })
 
@@ -235,7 +249,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
     })
 
     test('prints only JSON with -json, including the module download messages', async () => {
-      const read = ({ stdout }: Run) =>
+      const read = ({ stdout }: LaptopRunResult) =>
         stdout
           .trimEnd()
           .split('\n')

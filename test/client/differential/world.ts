@@ -2,18 +2,18 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect } from 'vitest'
 import type { Client } from '../../clients.ts'
-import { GitStage } from '../../fixtures/git-stage.ts'
+import { GitTestbed } from '../../fixtures/git-stage.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import type { OriginOptions, TestOrigin } from '../../fixtures/origin/origin.ts'
-import { startProxy, type TestProxy } from '../../fixtures/proxy-fixture.ts'
+import type { TestOrigin, TestOriginOptions } from '../../fixtures/origin/origin.ts'
+import { startForwardProxy, type TestForwardProxy } from '../../fixtures/proxy-fixture.ts'
 import { PROGRAM } from '../../programs.ts'
-import { finish, Laptop, type Run, type RunOptions } from '../laptop.ts'
+import { type LaptopRunOptions, type LaptopRunResult, TestLaptop, waitForProcessResult } from '../laptop.ts'
 
-export interface Comparison<T> extends RunOptions {
+export interface ExecComparisonOptions<T> extends LaptopRunOptions {
   /** The directory of the command. Each run finds it in the same state. */
   readonly cwd: string
   /** What must be equal, besides the exit code. */
-  readonly observe: (run: Run) => T | Promise<T>
+  readonly observe: (run: LaptopRunResult) => T | Promise<T>
   /** Starts the command, and `exec` with it. */
   readonly wrapper?: readonly string[]
   /** Terramirror's command line, if not the built program. */
@@ -21,27 +21,27 @@ export interface Comparison<T> extends RunOptions {
 }
 
 /** An origin and a team's mirror of it. Its users reach both, so a command can run with and without `exec`. */
-export class World implements AsyncDisposable {
-  readonly stage: GitStage
+export class ExecComparisonFixture implements AsyncDisposable {
+  readonly stage: GitTestbed
   readonly mirror: TestMirror
-  readonly #proxy: TestProxy
+  readonly #proxy: TestForwardProxy
 
-  private constructor(stage: GitStage, mirror: TestMirror, proxy: TestProxy) {
+  private constructor(stage: GitTestbed, mirror: TestMirror, proxy: TestForwardProxy) {
     this.stage = stage
     this.mirror = mirror
     this.#proxy = proxy
   }
 
-  static async open(config?: Record<string, unknown>, origin?: OriginOptions): Promise<World> {
-    const stage = await GitStage.open(origin)
-    return new World(stage, await stage.start(config), await startProxy(stage.origin.port))
+  static async open(config?: Record<string, unknown>, origin?: TestOriginOptions): Promise<ExecComparisonFixture> {
+    const stage = await GitTestbed.open(origin)
+    return new ExecComparisonFixture(stage, await stage.start(config), await startForwardProxy(stage.origin.port))
   }
 
   /** The caller disposes of the laptop. */
-  async addUser(client?: Client): Promise<Laptop> {
-    const laptop = await Laptop.create(client)
+  async addUser(client?: Client): Promise<TestLaptop> {
+    const laptop = await TestLaptop.create(client)
     await laptop.useMirror(this.mirror)
-    await reachOrigin(laptop, this.stage.origin, this.#proxy)
+    await allowDirectOriginAccess(laptop, this.stage.origin, this.#proxy)
     return laptop
   }
 
@@ -50,20 +50,20 @@ export class World implements AsyncDisposable {
    * how often the command bypassed the mirror under `exec`.
    */
   async compare<T>(
-    laptop: Laptop,
+    laptop: TestLaptop,
     command: readonly string[],
-    { observe, wrapper = [], program = PROGRAM, ...options }: Comparison<T>,
-  ): Promise<Run & { observed: T; directConnections: number }> {
+    { observe, wrapper = [], program = PROGRAM, ...options }: ExecComparisonOptions<T>,
+  ): Promise<LaptopRunResult & { observed: T; directConnections: number }> {
     const backup = `${options.cwd} backup`
     await cp(options.cwd, backup, { recursive: true, verbatimSymlinks: true })
-    const plain = await finish(laptop.start([...wrapper, ...command], options))
+    const plain = await waitForProcessResult(laptop.start([...wrapper, ...command], options))
     const expected = { code: plain.code, observed: await observe(plain) }
     await rm(options.cwd, { recursive: true })
     await cp(backup, options.cwd, { recursive: true, verbatimSymlinks: true })
     await rm(backup, { recursive: true })
 
     const connections = this.#proxy.requests.length
-    const run = await finish(laptop.start([...wrapper, ...program, 'exec', '--', ...command], options))
+    const run = await waitForProcessResult(laptop.start([...wrapper, ...program, 'exec', '--', ...command], options))
     const directConnections = this.#proxy.requests.length - connections
     // After a failure, explanations come before the summary.
     const own = run.code === 0 ? /^terramirror: .*\n$/m : /(?:^terramirror: .*\n)+$/m
@@ -78,7 +78,11 @@ export class World implements AsyncDisposable {
 }
 
 /** Lets the clients of a laptop reach an origin without a mirror, through a proxy that records their connections. */
-export async function reachOrigin(laptop: Laptop, { caPem }: TestOrigin, { port }: TestProxy): Promise<void> {
+export async function allowDirectOriginAccess(
+  laptop: TestLaptop,
+  { caPem }: TestOrigin,
+  { port }: TestForwardProxy,
+): Promise<void> {
   await laptop.write({ 'origin-ca.pem': caPem })
   const ca = join(laptop.home, 'origin-ca.pem')
   Object.assign(laptop.env, { https_proxy: `http://127.0.0.1:${port}`, SSL_CERT_FILE: ca, GIT_SSL_CAINFO: ca })

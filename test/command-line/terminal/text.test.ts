@@ -1,14 +1,14 @@
 import { describe, expect, test } from 'vitest'
-import { formatAge, formatSeconds } from '../../../src/command-line/terminal/age.ts'
-import { formatFacts } from '../../../src/command-line/terminal/facts.ts'
-import { printable } from '../../../src/command-line/terminal/printable.ts'
-import { Table } from '../../../src/command-line/terminal/table.ts'
+import { formatSeconds, formatTimeAgo } from '../../../src/command-line/terminal/age.ts'
+import { formatLabeledValues } from '../../../src/command-line/terminal/facts.ts'
+import { sanitizeForTerminal } from '../../../src/command-line/terminal/printable.ts'
+import { TextTable } from '../../../src/command-line/terminal/table.ts'
 
 test('control characters are replaced before text is printed to a terminal', () => {
-  expect(printable('a\u001b[31mb\u009bc\r\u0007d\u202ee\nf\tg')).toBe(
+  expect(sanitizeForTerminal('a\u001b[31mb\u009bc\r\u0007d\u202ee\nf\tg')).toBe(
     'a\ufffd[31mb\ufffdc\ufffd\ufffdd\ufffde\nf\ufffdg',
   )
-  expect(printable('größer ✓ 日本')).toBe('größer ✓ 日本')
+  expect(sanitizeForTerminal('größer ✓ 日本')).toBe('größer ✓ 日本')
 })
 
 describe('TextTable', () => {
@@ -18,7 +18,7 @@ describe('TextTable', () => {
   ]
 
   test('prints the header once, aligns the columns, and leaves no trailing spaces', () => {
-    const table = new Table(columns)
+    const table = new TextTable(columns)
     expect(
       table.format([
         ['a', 5],
@@ -30,12 +30,12 @@ describe('TextTable', () => {
   })
 
   test('replaces line breaks in a cell with spaces', () => {
-    expect(new Table(columns).format([['a\nb', 1]])).toBe('NAME  N\na b   1\n')
+    expect(new TextTable(columns).format([['a\nb', 1]])).toBe('NAME  N\na b   1\n')
   })
 })
 
 test('labeled values are printed in two columns, one value per line, without empty rows', () => {
-  const facts = formatFacts([
+  const facts = formatLabeledValues([
     ['a', 'one'],
     ['longer', ['x', 'y']],
     ['none', undefined],
@@ -53,7 +53,7 @@ test.each([
   [-90_000, 'in 1 min'],
 ])('a time %d ms ago is formatted as "%s"', (passed, text) => {
   const now = Date.parse('2026-11-30T10:00:00.000Z')
-  expect(formatAge(new Date(now - passed).toISOString(), now)).toBe(text)
+  expect(formatTimeAgo(new Date(now - passed).toISOString(), now)).toBe(text)
 })
 
 test.each([

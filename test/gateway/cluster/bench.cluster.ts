@@ -2,24 +2,24 @@ import { type ChildProcess, execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { spreadOf } from '../../bench/rounds.ts'
+import { computeMedianAndRange } from '../../bench/rounds.ts'
 import { spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { outcomeOf, type Question } from '../http.ts'
-import { create, expectStatus, GATEWAY_API, object, patch } from './api.ts'
-import { authority } from './control-plane.ts'
-import { Daemon } from './daemon.ts'
+import { fetchRoutingOutcome, type GatewayTestRequest } from '../http.ts'
+import { createResources, expectResourceStatus, GATEWAY_API_VERSION, kubeObject, patchResource } from './api.ts'
+import { clusterCa } from './control-plane.ts'
+import { BackgroundProcess } from './daemon.ts'
 import {
-  DISCOVERY,
-  endpointSlice,
-  expectEverywhere,
+  buildMirrorEndpointSlice,
+  expectOutcomeOnAllReplicas,
   installCrds,
   installGateway,
   installMirror,
   MIRROR_ADDRESS,
   MIRROR_HOST,
+  SERVICE_DISCOVERY_PATH,
 } from './installation.ts'
-import { replicas } from './kubelet.ts'
+import { gatewayReplicas } from './kubelet.ts'
 
 /**
  * `npm run bench:gateway` prints the figures of docs/internals/gateway.md with their targets. It needs curl and an idle
@@ -40,7 +40,7 @@ test("measures the gateway's CPU time for proxying 1 GB", async () => {
   await using mirror = installed.mirror
   await using _ = await installPlainMirror(origin, installed.viaGateway)
   await using traefik = await startTraefik(mirror.caPem)
-  writeFileSync('/run/trusted.pem', [mirror.caPem, installed.viaGateway.ca, authority.caPem].join('\n'))
+  writeFileSync('/run/trusted.pem', [mirror.caPem, installed.viaGateway.ca, clusterCa.caPem].join('\n'))
   const curl = `-sSf --http1.1 --cacert /run/trusted.pem --resolve terramirror:8443:${MIRROR_ADDRESS} -o /dev/null --noproxy *`
   const measure = async (host: string, processes: ChildProcess[], ...options: string[]) => {
     const before = cpuTimeMs(processes)
@@ -48,7 +48,7 @@ test("measures the gateway's CPU time for proxying 1 GB", async () => {
     for (let count = 0; count < 10; count++) await promisify(execFile)('curl', [...curl.split(' '), ...options, url])
     return cpuTimeMs(processes) - before
   }
-  const gateways = [...replicas.values()].map(({ child }) => child)
+  const gateways = [...gatewayReplicas.values()].map(({ child }) => child)
   const rounds = []
   for (let round = 0; round <= 5; round++) {
     const alone = await measure('terramirror:8443', [mirror.child])
@@ -78,21 +78,25 @@ test("measures the gateway's CPU time for proxying 1 GB", async () => {
 
 test('measures the time and memory to reconcile 1,000 routes', async () => {
   const listeners = [{ name: 'http', port: 80, protocol: 'HTTP' }]
-  const gateway = object(GATEWAY_API, 'Gateway', 'ci/many', { spec: { gatewayClassName: 'terramirror', listeners } })
+  const gateway = kubeObject(GATEWAY_API_VERSION, 'Gateway', 'ci/many', {
+    spec: { gatewayClassName: 'terramirror', listeners },
+  })
   const routes = Array.from({ length: 1000 }, (_, index) => {
     const rules = [{ matches: [{ path: { value: `/${index}` } }], backendRefs: [{ name: 'many', port: 80 }] }]
-    return object(GATEWAY_API, 'HTTPRoute', `ci/route-${index}`, { spec: { parentRefs: [{ name: 'many' }], rules } })
+    return kubeObject(GATEWAY_API_VERSION, 'HTTPRoute', `ci/route-${index}`, {
+      spec: { parentRefs: [{ name: 'many' }], rules },
+    })
   })
-  await create(object('v1', 'Service', 'ci/many', { spec: { ports: [{ port: 80 }] } }), ...routes, gateway)
-  for (const route of routes) await expectStatus(route, { parents: [{ Accepted: true, ResolvedRefs: true }] })
+  await createResources(kubeObject('v1', 'Service', 'ci/many', { spec: { ports: [{ port: 80 }] } }), ...routes, gateway)
+  for (const route of routes) await expectResourceStatus(route, { parents: [{ Accepted: true, ResolvedRefs: true }] })
 
-  const [replica] = [...replicas.values()] as [Daemon]
+  const [replica] = [...gatewayReplicas.values()] as [BackgroundProcess]
   const durations = () => [...replica.output.matchAll(/"ms":(\d+),"msg":"reconciled"/g)].map(([, ms]) => Number(ms))
   const residentMb = []
   replica.output = ''
   for (let change = 0; change < 200; change++) {
     const before = durations().length
-    await patch(routes[change], { metadata: { labels: { changed: 'yes' } } })
+    await patchResource(routes[change], { metadata: { labels: { changed: 'yes' } } })
     await expect.poll(() => durations().length).toBeGreaterThan(before)
     residentMb.push(
       Number(/VmRSS:\s*(\d+)/.exec(readFileSync(`/proc/${replica.child.pid}/status`, 'utf8'))?.[1]) / 1024,
@@ -104,7 +108,7 @@ test('measures the time and memory to reconcile 1,000 routes', async () => {
 })
 
 /** A second mirror, without TLS, for requests with the header `backend: plain`. */
-async function installPlainMirror(origin: TestOrigin, gatewayRequest: Question): Promise<AsyncDisposable> {
+async function installPlainMirror(origin: TestOrigin, gatewayRequest: GatewayTestRequest): Promise<AsyncDisposable> {
   const port = 8080
   const mirror = await spawnMirror({
     origin,
@@ -115,15 +119,19 @@ async function installPlainMirror(origin: TestOrigin, gatewayRequest: Question):
     { path: { value: '/healthz' } },
   ]
   const spec = { parentRefs: [{ name: 'terramirror' }], rules: [{ matches, backendRefs: [{ name: 'plain', port }] }] }
-  const service = object('v1', 'Service', 'ci/plain', { spec: { ports: [{ port }] } })
-  await create(service, endpointSlice('plain', { port }), object(GATEWAY_API, 'HTTPRoute', 'ci/plain', { spec }))
-  await expectEverywhere({ ...gatewayRequest, path: '/healthz' }, 200)
+  const service = kubeObject('v1', 'Service', 'ci/plain', { spec: { ports: [{ port }] } })
+  await createResources(
+    service,
+    buildMirrorEndpointSlice('plain', { port }),
+    kubeObject(GATEWAY_API_VERSION, 'HTTPRoute', 'ci/plain', { spec }),
+  )
+  await expectOutcomeOnAllReplicas({ ...gatewayRequest, path: '/healthz' }, 200)
   return mirror
 }
 
 /** The peer: it also decrypts and encrypts what the mirror sends. */
-async function startTraefik(mirrorCa: string | undefined): Promise<Daemon> {
-  const { cert, key } = await authority.issue(['localhost'])
+async function startTraefik(mirrorCa: string | undefined): Promise<BackgroundProcess> {
+  const { cert, key } = await clusterCa.issue(['localhost'])
   const loadBalancer = { servers: [{ url: `https://${MIRROR_ADDRESS}:8443` }], serversTransport: 'mirror' }
   const http = {
     routers: { mirror: { rule: 'PathPrefix(`/`)', service: 'mirror', tls: {} } },
@@ -132,9 +140,15 @@ async function startTraefik(mirrorCa: string | undefined): Promise<Daemon> {
   }
   writeFileSync('/run/peer.yaml', JSON.stringify({ http, tls: { certificates: [{ certFile: cert, keyFile: key }] } }))
   const flags = ['--providers.file.filename=/run/peer.yaml', `--entrypoints.https.address=127.0.0.1:${TRAEFIK_PORT}`]
-  const traefik = new Daemon(['traefik', ...flags, '--global.checknewversion=false'])
-  const request = { address: '127.0.0.1', port: TRAEFIK_PORT, host: 'localhost', ca: authority.caPem, path: DISCOVERY }
-  await expect.poll(() => outcomeOf(request).catch(() => traefik.output)).toBe(200)
+  const traefik = new BackgroundProcess(['traefik', ...flags, '--global.checknewversion=false'])
+  const request = {
+    address: '127.0.0.1',
+    port: TRAEFIK_PORT,
+    host: 'localhost',
+    ca: clusterCa.caPem,
+    path: SERVICE_DISCOVERY_PATH,
+  }
+  await expect.poll(() => fetchRoutingOutcome(request).catch(() => traefik.output)).toBe(200)
   return traefik
 }
 
@@ -150,5 +164,5 @@ function cpuTimeMs(processes: ChildProcess[]): number {
 }
 
 function report(what: string, numbers: number[]): void {
-  console.log(what, spreadOf(numbers.map((each) => Number(each.toFixed(2)))))
+  console.log(what, computeMedianAndRange(numbers.map((each) => Number(each.toFixed(2)))))
 }

@@ -4,9 +4,9 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Agent, request } from 'undici'
-import type { Resource } from '../../deploy/kubernetes.ts'
-import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
-import { Daemon } from './daemon.ts'
+import type { KubernetesResource } from '../../deploy/kubernetes.ts'
+import { createTestCa } from '../../fixtures/tls-fixture.ts'
+import { BackgroundProcess } from './daemon.ts'
 
 if (process.env.ISOLATED_CLUSTER === undefined || Object.keys(networkInterfaces()).join() !== 'lo') {
   throw new Error('kube-proxy changes the firewall, so this must run in its own network: npm run test:cluster')
@@ -15,24 +15,24 @@ if (process.env.ISOLATED_CLUSTER === undefined || Object.keys(networkInterfaces(
 const DIRECTORY = '/run/cluster'
 const CONTROLLERS = ['endpointslice', 'deployment', 'replicaset'].map((name) => `${name}-controller`)
 export const KUBECONFIG = `${DIRECTORY}/kubeconfig`
-export const API_SERVER = 'https://127.0.0.1:6443'
-export const ADMIN_TOKEN = randomUUID()
+export const KUBE_API_SERVER_URL = 'https://127.0.0.1:6443'
+export const KUBE_ADMIN_TOKEN = randomUUID()
 /** Issues the certificate of the API server, and those in the tests' Secrets. */
-export const authority = await createTestAuthority()
+export const clusterCa = await createTestCa()
 
-let etcd: Daemon
-let apiServer: Daemon
+let etcd: BackgroundProcess
+let apiServer: BackgroundProcess
 
 /** Starts etcd and the API server, with an audit log of what service accounts do. */
 export async function startControlPlane(): Promise<void> {
-  const { cert, key } = await authority.issue(['127.0.0.1'])
+  const { cert, key } = await clusterCa.issue(['127.0.0.1'])
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   const files = {
-    'ca.crt': authority.caPem,
+    'ca.crt': clusterCa.caPem,
     'api.crt': cert,
     'api.key': key,
     'accounts.key': privateKey.export({ type: 'sec1', format: 'pem' }),
-    'tokens.csv': `${ADMIN_TOKEN},admin,admin,system:masters`,
+    'tokens.csv': `${KUBE_ADMIN_TOKEN},admin,admin,system:masters`,
     'audit.json': JSON.stringify({
       apiVersion: 'audit.k8s.io/v1',
       kind: 'Policy',
@@ -44,8 +44,8 @@ export async function startControlPlane(): Promise<void> {
       kind: 'Config',
       'current-context': 'test',
       contexts: [{ name: 'test', context: { cluster: 'test', user: 'admin' } }],
-      clusters: [{ name: 'test', cluster: { server: API_SERVER, 'certificate-authority': 'ca.crt' } }],
-      users: [{ name: 'admin', user: { token: ADMIN_TOKEN } }],
+      clusters: [{ name: 'test', cluster: { server: KUBE_API_SERVER_URL, 'certificate-authority': 'ca.crt' } }],
+      users: [{ name: 'admin', user: { token: KUBE_ADMIN_TOKEN } }],
     }),
   }
   mkdirSync(DIRECTORY)
@@ -55,16 +55,16 @@ export async function startControlPlane(): Promise<void> {
 }
 
 /** Starts the controller manager, which creates Pods, and kube-proxy, which routes Services. The Node must exist. */
-export function startControllers(node: string): void {
+export function startKubeControllers(node: string): void {
   const common = [`--kubeconfig=${KUBECONFIG}`, '--kube-api-qps=500', '--kube-api-burst=500']
-  new Daemon([
+  new BackgroundProcess([
     'kube-controller-manager',
     ...common,
     '--secure-port=0',
     '--leader-elect=false',
     `--controllers=${CONTROLLERS}`,
   ])
-  new Daemon([
+  new BackgroundProcess([
     ...['kube-proxy', ...common, '--proxy-mode=nftables', `--hostname-override=${node}`, '--oom-score-adj=0'],
     // Zero leaves the kernel's settings alone.
     ...['max-per-core=0', 'tcp-timeout-established=0s', 'tcp-timeout-close-wait=0s'].map(
@@ -82,7 +82,7 @@ export async function startApiServer(): Promise<void> {
     'tls-cert-file': `${DIRECTORY}/api.crt`,
     'tls-private-key-file': `${DIRECTORY}/api.key`,
     'token-auth-file': `${DIRECTORY}/tokens.csv`,
-    'service-account-issuer': API_SERVER,
+    'service-account-issuer': KUBE_API_SERVER_URL,
     'service-account-key-file': `${DIRECTORY}/accounts.key`,
     'service-account-signing-key-file': `${DIRECTORY}/accounts.key`,
     'service-cluster-ip-range': '10.96.0.0/16',
@@ -92,13 +92,16 @@ export async function startApiServer(): Promise<void> {
     'audit-policy-file': `${DIRECTORY}/audit.json`,
     'audit-log-path': `${DIRECTORY}/audit.log`,
   }
-  apiServer = new Daemon(['kube-apiserver', ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)])
+  apiServer = new BackgroundProcess([
+    'kube-apiserver',
+    ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`),
+  ])
   const options = {
-    dispatcher: new Agent({ connect: { ca: authority.caPem } }),
-    headers: { authorization: `Bearer ${ADMIN_TOKEN}` },
+    dispatcher: new Agent({ connect: { ca: clusterCa.caPem } }),
+    headers: { authorization: `Bearer ${KUBE_ADMIN_TOKEN}` },
   }
   for (let attempt = 0; attempt < 1000 && apiServer.child.exitCode === null; attempt++) {
-    const response = await request(`${API_SERVER}/readyz`, options).catch(() => undefined)
+    const response = await request(`${KUBE_API_SERVER_URL}/readyz`, options).catch(() => undefined)
     if ((await response?.body.text()) === 'ok') return
     await sleep(200)
   }
@@ -110,7 +113,7 @@ export function killApiServer(): Promise<void> {
 }
 
 /** Returns a function that restores the snapshot and restarts the API server. */
-export function backUp(): () => Promise<void> {
+export function snapshotEtcd(): () => Promise<void> {
   const snapshot = (...args: string[]) =>
     execFileSync('etcdctl', ['snapshot', ...args], { stdio: 'pipe', env: { PATH: process.env.PATH } })
   snapshot('save', `${DIRECTORY}/backup`)
@@ -125,7 +128,7 @@ export function backUp(): () => Promise<void> {
 }
 
 /** Every request of the gateway so far. */
-export function auditEvents(): Resource[] {
+export function readKubeAuditEvents(): KubernetesResource[] {
   return readFileSync(`${DIRECTORY}/audit.log`, 'utf8')
     .split('\n')
     .slice(0, -1)
@@ -133,5 +136,7 @@ export function auditEvents(): Resource[] {
 }
 
 function startEtcd(): void {
-  etcd = new Daemon(['etcd', `--data-dir=${DIRECTORY}/etcd`, '--logger=zap'], { ETCD_UNSUPPORTED_ARCH: 'arm64' })
+  etcd = new BackgroundProcess(['etcd', `--data-dir=${DIRECTORY}/etcd`, '--logger=zap'], {
+    ETCD_UNSUPPORTED_ARCH: 'arm64',
+  })
 }

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 
 /** It ends with the process namespace of `run.sh` at the latest. */
-export class Daemon implements AsyncDisposable {
+export class BackgroundProcess implements AsyncDisposable {
   readonly child: ChildProcess
   readonly exited: Promise<unknown>
   output = ''

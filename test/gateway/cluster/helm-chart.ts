@@ -1,17 +1,24 @@
 import { expect, test } from 'vitest'
-import { hasHelm, podOf, renderChart } from '../../deploy/helm.ts'
-import { FULL_RELEASES, fleet, gateway, httpRoute, parentJob, seedJob } from '../../deploy/helm-values.ts'
-import type { Resource } from '../../deploy/kubernetes.ts'
-import { admin, OWN_NAMESPACE, pathOf } from './api.ts'
+import { getPodTemplate, hasHelm, renderChart } from '../../deploy/helm.ts'
+import {
+  FULL_VALUES_BY_MODE,
+  fleetValues,
+  gateway,
+  httpRoute,
+  parentJobValues,
+  seedJobValues,
+} from '../../deploy/helm-values.ts'
+import type { KubernetesResource } from '../../deploy/kubernetes.ts'
+import { GATEWAY_NAMESPACE, getResourcePath, kubeAdminClient } from './api.ts'
 
 /** The API server validates more than a schema can: fields that exclude each other, and the Pod Security Standards. */
-export function testHelmChart(): void {
+export function defineHelmChartTests(): void {
   const releases = {
-    ...FULL_RELEASES,
-    parentJob,
-    seedJob,
+    ...FULL_VALUES_BY_MODE,
+    parentJob: parentJobValues,
+    seedJob: seedJobValues,
     gateway: { gateway, commonLabels: { team: 'platform' } },
-    httpRoute: { ...fleet, httpRoute },
+    httpRoute: { ...fleetValues, httpRoute },
   }
 
   test.runIf(hasHelm).each(Object.entries(releases))(
@@ -27,15 +34,17 @@ export function testHelmChart(): void {
     [{ podSecurityContext: { runAsUser: null, runAsGroup: null, fsGroup: null } }, /^accepted$/],
     [{ securityContext: null }, /violates PodSecurity/],
   ])('with the values %j, pod admission in a restricted namespace gives %s', async (values, outcome) => {
-    const { spec } = podOf(renderChart(values))
-    const metadata = { name: 'chart', namespace: OWN_NAMESPACE }
+    const { spec } = getPodTemplate(renderChart(values))
+    const metadata = { name: 'chart', namespace: GATEWAY_NAMESPACE }
     expect(await dryRun({ apiVersion: 'v1', kind: 'Pod', metadata, spec })).toMatch(outcome)
   })
 }
 
-function dryRun(body: Resource): Promise<string> {
-  return admin.send({ method: 'POST', path: `${pathOf(body, '')}?fieldValidation=Strict&dryRun=All`, body }).then(
-    () => 'accepted',
-    (error: Error) => error.message,
-  )
+function dryRun(body: KubernetesResource): Promise<string> {
+  return kubeAdminClient
+    .send({ method: 'POST', path: `${getResourcePath(body, '')}?fieldValidation=Strict&dryRun=All`, body })
+    .then(
+      () => 'accepted',
+      (error: Error) => error.message,
+    )
 }

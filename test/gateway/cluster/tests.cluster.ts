@@ -1,42 +1,43 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { expectStatus } from './api.ts'
-import { testController, testOutages } from './controller.ts'
-import { testHelmChart } from './helm-chart.ts'
-import { installCrds, installGateway, shipped } from './installation.ts'
-import { replicas } from './kubelet.ts'
-import { testMirrorRoute } from './mirror-route.ts'
-import { applySuiteBase } from './replay.ts'
-import { replayExtendedTests } from './replay-extended.ts'
-import { replayRequestTests } from './replay-requests.ts'
-import { replayStatusTests } from './replay-statuses.ts'
+import { expectResourceStatus } from './api.ts'
+import { defineApiOutageTests, defineControllerTests } from './controller.ts'
+import { defineHelmChartTests } from './helm-chart.ts'
+import { getShippedManifest, installCrds, installGateway } from './installation.ts'
+import { gatewayReplicas } from './kubelet.ts'
+import { defineMirrorRouteTests } from './mirror-route.ts'
+import { applyConformanceBaseManifests } from './replay.ts'
+import { defineExtendedConformanceTests } from './replay-extended.ts'
+import { defineCoreRequestConformanceTests } from './replay-requests.ts'
+import { defineCoreStatusConformanceTests } from './replay-statuses.ts'
 
 /* `npm run test:cluster`. All tests share one cluster and run in this order. To run a part: `-- -t 'setup|Core'`. */
 
 beforeEach(({ onTestFailed }) => {
   onTestFailed(() => {
-    for (const [ip, { output }] of replicas) console.error(ip, output.replace(/.*"reconciled".*\n/g, '').slice(-3000))
+    for (const [ip, { output }] of gatewayReplicas)
+      console.error(ip, output.replace(/.*"reconciled".*\n/g, '').slice(-3000))
   })
 })
 
 describe('setup', () => {
   test('the gateway starts without the CRDs, and logs which are missing', async () => {
     await installGateway()
-    for (const replica of replicas.values())
+    for (const replica of gatewayReplicas.values())
       await expect.poll(() => replica.output).toMatch(/httproutes.*waiting for CRDs/)
   })
 
   test('the gateway accepts its GatewayClass once the CRDs are installed', async () => {
     await installCrds()
-    await expectStatus(shipped('GatewayClass'), { Accepted: true, SupportedVersion: true })
+    await expectResourceStatus(getShippedManifest('GatewayClass'), { Accepted: true, SupportedVersion: true })
   })
 
-  test("the gateway programs the Gateways in the conformance suite's base manifests", applySuiteBase)
+  test("the gateway programs the Gateways in the conformance suite's base manifests", applyConformanceBaseManifests)
 })
 
-describe('Gateway API Core conformance: statuses', replayStatusTests)
-describe('Gateway API Core conformance: requests', replayRequestTests)
-describe('Gateway API Extended conformance', replayExtendedTests)
-describe('the Helm chart', testHelmChart)
-describe('the route to the mirror', testMirrorRoute)
-describe('the controller', testController)
-describe('Kubernetes API outages', testOutages)
+describe('Gateway API Core conformance: statuses', defineCoreStatusConformanceTests)
+describe('Gateway API Core conformance: requests', defineCoreRequestConformanceTests)
+describe('Gateway API Extended conformance', defineExtendedConformanceTests)
+describe('the Helm chart', defineHelmChartTests)
+describe('the route to the mirror', defineMirrorRouteTests)
+describe('the controller', defineControllerTests)
+describe('Kubernetes API outages', defineApiOutageTests)

@@ -5,18 +5,18 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { OriginList } from '../../../src/admin-api/stock.ts'
-import { startProxy } from '../../fixtures/proxy-fixture.ts'
+import { OriginStateList } from '../../../src/admin-api/stock.ts'
+import { startForwardProxy } from '../../fixtures/proxy-fixture.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
-import { problem, TOKEN } from '../admin-routes.ts'
-import { AdminStandIn } from '../admin-stand-in.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { adminErrorBody, STUB_ADMIN_TOKEN } from '../admin-routes.ts'
+import { StubAdminServer } from '../admin-stand-in.ts'
 
-let api: AdminStandIn
+let api: StubAdminServer
 
 beforeAll(async () => {
-  api = await AdminStandIn.start()
-  api.respondWith('GET origins', OriginList, { items: [], next: null })
+  api = await StubAdminServer.start()
+  api.respondWith('GET origins', OriginStateList, { items: [], next: null })
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
@@ -32,17 +32,17 @@ describe('the admin token', () => {
 
   test.each([
     ['--token-file', () => ['--token-file', api.tokenFile], {}],
-    ['--token', () => ['--token', TOKEN], {}],
-    ['the variable', () => [], { TERRAMIRROR_ADMIN_TOKEN: TOKEN }],
-    ['--token rather than the variable', () => ['--token', TOKEN], { TERRAMIRROR_ADMIN_TOKEN: 'wrong' }],
-    ['the configuration', () => ['--set', `admin.token=${TOKEN}`], {}],
+    ['--token', () => ['--token', STUB_ADMIN_TOKEN], {}],
+    ['the variable', () => [], { TERRAMIRROR_ADMIN_TOKEN: STUB_ADMIN_TOKEN }],
+    ['--token rather than the variable', () => ['--token', STUB_ADMIN_TOKEN], { TERRAMIRROR_ADMIN_TOKEN: 'wrong' }],
+    ['the configuration', () => ['--set', `admin.token=${STUB_ADMIN_TOKEN}`], {}],
   ])('the admin token is read from %s', async (_name, args, env) => {
     expect(await run([...reach(), ...args()], env)).toEqual(DONE)
   })
 
   test('the admin token is read from stateDir even if other settings cannot be resolved', async () => {
-    await using tempDir = await makeTempFolder()
-    await writeFile(join(tempDir.path, 'admin-token'), `${TOKEN}\n`)
+    await using tempDir = await createTempDirectory()
+    await writeFile(join(tempDir.path, 'admin-token'), `${STUB_ADMIN_TOKEN}\n`)
     const config = join(tempDir.path, 'config.yaml')
     await writeFile(config, `stateDir: .\norigins: { a.example: { token: "\${env:NOT_SET_HERE}" } }\n`)
     expect(await run([...reach(), '--config', config])).toEqual(DONE)
@@ -66,17 +66,17 @@ describe('the admin token', () => {
   })
 
   test.skipIf(isRoot)('an unreadable token file is reported as a permission error', async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'admin-token')
-    await writeFile(file, TOKEN)
+    await writeFile(file, STUB_ADMIN_TOKEN)
     await chmod(file, 0)
     expect((await run([...reach(), '--token-file', file])).stderr).toContain('cannot be read (EACCES)')
     expect((await run([...reach(), '--set', `stateDir=${tempDir.path}`])).stderr).toContain('permission denied for')
   })
 
   test("the local mirror's admin token is never sent to a remote server", async () => {
-    await using tempDir = await makeTempFolder()
-    await writeFile(join(tempDir.path, 'admin-token'), TOKEN)
+    await using tempDir = await createTempDirectory()
+    await writeFile(join(tempDir.path, 'admin-token'), STUB_ADMIN_TOKEN)
     const args = ['--server', 'https://mirror.invalid/', '--set', `stateDir=${tempDir.path}`, '--set', 'admin.token=x']
     const { code, stderr } = await run(args)
     expect(code).toBe(1)
@@ -88,7 +88,7 @@ describe("the admin API's certificate", () => {
   const open = () => ['--server', api.url, '--token-file', api.tokenFile]
 
   test('a certificate from the CA in stateDir is trusted automatically', async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     await mkdir(join(tempDir.path, 'tls'))
     await copyFile(api.caFile, join(tempDir.path, 'tls', 'ca.pem'))
     expect(await run([...open(), '--set', `stateDir=${tempDir.path}`])).toEqual(DONE)
@@ -104,18 +104,18 @@ describe("the admin API's certificate", () => {
   })
 
   test('a certificate for another name, or an expired one, is rejected with the reason', async () => {
-    await using other = await AdminStandIn.start({ names: ['mirror.example'] })
+    await using other = await StubAdminServer.start({ names: ['mirror.example'] })
     expect((await run(other.options)).stderr).toContain('is for other names: Host: localhost. is not in')
     const DAY = 86_400_000
     const validity = { notBefore: new Date(Date.now() - 2 * DAY), notAfter: new Date(Date.now() - DAY) }
-    await using old = await AdminStandIn.start({ validity })
+    await using old = await StubAdminServer.start({ validity })
     expect((await run(old.options)).stderr).toContain('is not valid now (CERT_HAS_EXPIRED)')
   })
 
   test('the certificate in the configured certFile is trusted whatever its names', async () => {
-    await using tempDir = await makeTempFolder()
-    await using other = await AdminStandIn.start({ names: ['mirror.example'], keepIn: tempDir.path })
-    other.respondWith('GET origins', OriginList, { items: [], next: null })
+    await using tempDir = await createTempDirectory()
+    await using other = await StubAdminServer.start({ names: ['mirror.example'], keepIn: tempDir.path })
+    other.respondWith('GET origins', OriginStateList, { items: [], next: null })
     const { port } = new URL(other.url)
     const tls = `{certFile: ${tempDir.path}/cert.pem, keyFile: ${tempDir.path}/key.pem}`
     const set = ['--set', `listen.tls=${tls}`, '--set', `admin.listen.port=${port}`]
@@ -128,7 +128,7 @@ describe("the admin API's certificate", () => {
       '--set',
       `admin.listen.port=${stranger}`,
       '--token',
-      TOKEN,
+      STUB_ADMIN_TOKEN,
     ])
     expect(stderr).toContain('is not trusted')
   })
@@ -144,28 +144,28 @@ describe("the admin API's certificate", () => {
 
 describe('the connection to the admin API', () => {
   test('uses HTTPS_PROXY and a DER CA file, and falls back to a direct connection if the proxy denies it', async () => {
-    await using other = await AdminStandIn.start({ names: ['mirror.invalid'] })
-    other.respondWith('GET origins', OriginList, { items: [], next: null })
-    await using proxy = await startProxy(Number(new URL(other.url).port))
+    await using other = await StubAdminServer.start({ names: ['mirror.invalid'] })
+    other.respondWith('GET origins', OriginStateList, { items: [], next: null })
+    await using proxy = await startForwardProxy(Number(new URL(other.url).port))
     await writeFile(`${other.caFile}.der`, new X509Certificate(await readFile(other.caFile)).raw)
     const env = {
       HTTPS_PROXY: `127.0.0.1:${proxy.port}`,
       NO_PROXY: 'other',
       TERRAMIRROR_CA_FILE: `${other.caFile}.der`,
     }
-    const args = ['--server', 'https://mirror.invalid/', '--token', TOKEN]
+    const args = ['--server', 'https://mirror.invalid/', '--token', STUB_ADMIN_TOKEN]
     expect(await run(args, env)).toEqual(DONE)
     proxy.status = 403
     expect((await run(args, env)).stderr).toMatch(/connecting directly.*cannot be resolved/s)
   })
 
   test('works over a Unix socket', async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const socket = join(tempDir.path, 'admin.sock')
-    await using other = await AdminStandIn.start({ socket })
-    other.respondWith('GET origins', OriginList, { items: [], next: null })
-    expect(await run(['--server', `unix:${socket}`, '--token', TOKEN])).toEqual(DONE)
-    const set = ['--set', `admin.listen={socket: ${socket}}`, '--set', `admin.token=${TOKEN}`]
+    await using other = await StubAdminServer.start({ socket })
+    other.respondWith('GET origins', OriginStateList, { items: [], next: null })
+    expect(await run(['--server', `unix:${socket}`, '--token', STUB_ADMIN_TOKEN])).toEqual(DONE)
+    const set = ['--set', `admin.listen={socket: ${socket}}`, '--set', `admin.token=${STUB_ADMIN_TOKEN}`]
     expect(await run(set)).toEqual(DONE)
   })
 
@@ -174,33 +174,33 @@ describe('the connection to the admin API', () => {
     ['unix:/nonexistent.sock', 'there is no socket at unix:/nonexistent.sock; is the mirror running?'],
     ['https://mirror.invalid/', 'the name in https://mirror.invalid/ cannot be resolved'],
   ])('a failed connection to %s is reported with its cause', async (server, reason) => {
-    const { code, stdout, stderr } = await run(['--server', server, '--token', TOKEN])
+    const { code, stdout, stderr } = await run(['--server', server, '--token', STUB_ADMIN_TOKEN])
     expect([code, stdout]).toEqual([1, ''])
     expect(stderr).toContain(reason)
   })
 
   test('a server that speaks the wrong protocol, or is not an admin API, is reported as such', async () => {
     await using plain = await listen(createServer((_request, response) => response.end('<html>')))
-    const tls = await run(['--server', `https://localhost:${plain.port}/`, '--token', TOKEN])
+    const tls = await run(['--server', `https://localhost:${plain.port}/`, '--token', STUB_ADMIN_TOKEN])
     expect(tls.stderr).toContain('responds, but not with TLS')
-    const http = await run(['--server', `http://localhost:${new URL(api.url).port}/`, '--token', TOKEN])
+    const http = await run(['--server', `http://localhost:${new URL(api.url).port}/`, '--token', STUB_ADMIN_TOKEN])
     expect(http.stderr).toContain('does not speak plain http; try https')
-    const html = await run(['--server', `http://localhost:${plain.port}/`, '--token', TOKEN])
+    const html = await run(['--server', `http://localhost:${plain.port}/`, '--token', STUB_ADMIN_TOKEN])
     expect(html.stderr).toContain('is not the admin API of a mirror: it returned status 200')
   })
 
   test("a connection that closes without a response is reported with the server's URL", async () => {
     await using broken = await listen(createServer((request) => request.socket.destroy()))
-    const { code, stderr } = await run(['--server', `http://localhost:${broken.port}/`, '--token', TOKEN])
+    const { code, stderr } = await run(['--server', `http://localhost:${broken.port}/`, '--token', STUB_ADMIN_TOKEN])
     expect([code, stderr]).toEqual([1, expect.stringContaining(`http://localhost:${broken.port}/`)])
   })
 
   test('a Unix socket that closes mid-request is reported as closed, not as a protocol mismatch', async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const socket = join(tempDir.path, 'admin.sock')
     await using broken = createServer((request) => request.socket.destroy()).listen(socket)
     await once(broken, 'listening')
-    const { stderr } = await run(['--server', `unix:${socket}`, '--token', TOKEN])
+    const { stderr } = await run(['--server', `unix:${socket}`, '--token', STUB_ADMIN_TOKEN])
     expect(stderr).toContain('closed the connection')
   })
 })
@@ -211,11 +211,13 @@ describe('a reverse proxy', () => {
     [504, 'got no response from the mirror (status 504)'],
   ])('status %i is attributed to a reverse proxy', async (status, reason) => {
     await using proxy = await listen(createServer((_request, response) => response.writeHead(status).end('<html>')))
-    expect((await run(['--server', `http://localhost:${proxy.port}/`, '--token', TOKEN])).stderr).toContain(reason)
+    expect((await run(['--server', `http://localhost:${proxy.port}/`, '--token', STUB_ADMIN_TOKEN])).stderr).toContain(
+      reason,
+    )
   })
 
   test("a connection that closes during an upload gets a hint about the proxy's size limit", async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'export.tar')
     await writeFile(file, Buffer.alloc(1_000_000))
     await using proxy = await listen(
@@ -227,7 +229,7 @@ describe('a reverse proxy', () => {
       '--server',
       `http://localhost:${proxy.port}/`,
       '--token',
-      TOKEN,
+      STUB_ADMIN_TOKEN,
     ])
     expect(stderr).toMatch(/closed the connection during the upload.*raise its size limit/)
   })
@@ -237,7 +239,7 @@ describe('unexpected admin API responses', () => {
   test('a command explains that it reached the public listener instead of the admin API', async () => {
     api.route('GET origins', () => ({
       status: 404,
-      body: { ...Object(problem('ROUTE_NOT_FOUND', 'x')), base_url: 'x' },
+      body: { ...Object(adminErrorBody('ROUTE_NOT_FOUND', 'x')), base_url: 'x' },
     }))
     const { code, stderr } = await run(api.options)
     expect([code, stderr]).toEqual([
@@ -247,7 +249,7 @@ describe('unexpected admin API responses', () => {
   })
 
   test('a command reports that an older mirror does not support the request yet', async () => {
-    const body = { ...Object(problem('ROUTE_NOT_FOUND', 'x')), base_url: '/admin/api/v1/' }
+    const body = { ...Object(adminErrorBody('ROUTE_NOT_FOUND', 'x')), base_url: '/admin/api/v1/' }
     api.route('GET origins', () => ({ status: 404, body }))
     const { code, stderr } = await run(api.options)
     expect([code, stderr]).toEqual([1, expect.stringContaining('does not support this yet; use the same version')])
@@ -264,12 +266,18 @@ describe('unexpected admin API responses', () => {
   })
 
   test('an error response is reported with its code, request ID and details', async () => {
-    api.route('GET origins', () => ({ status: 503, body: problem('SHUTTING_DOWN', 'the mirror \u001b[2Jstops') }))
+    api.route('GET origins', () => ({
+      status: 503,
+      body: adminErrorBody('SHUTTING_DOWN', 'the mirror \u001b[2Jstops'),
+    }))
     const { code, stderr } = await run(api.options)
     expect([code, stderr]).toEqual([1, expect.stringContaining('stops (SHUTTING_DOWN, request req-1)')])
     api.route('GET origins', () => ({
       status: 400,
-      body: { ...Object(problem('REQUEST_INVALID', 'the request is wrong')), problems: ['query.limit: too small'] },
+      body: {
+        ...Object(adminErrorBody('REQUEST_INVALID', 'the request is wrong')),
+        problems: ['query.limit: too small'],
+      },
     }))
     const wrong = await run(api.options)
     expect([wrong.code, wrong.stderr]).toEqual([2, expect.stringContaining('\nquery.limit: too small')])

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
-import { configuredEndpoint, parseEndpoint } from '../../../src/operator/api/endpoint.ts'
+import { getConfiguredAdminEndpoint, parseAdminEndpoint } from '../../../src/operator/api/endpoint.ts'
 
 describe('--server', () => {
   test.each([
@@ -15,7 +15,7 @@ describe('--server', () => {
     ['unix:///run/admin.sock', { socketPath: '/run/admin.sock' }, '/', true],
     ['unix:admin.sock', { socketPath: 'admin.sock' }, '/', true],
   ])('--server %s is parsed into a target and a base path', (text, target, basePath, isOurs) => {
-    expect(parseEndpoint(text)).toMatchObject({ target, basePath, isOurs, isConfigured: false })
+    expect(parseAdminEndpoint(text)).toMatchObject({ target, basePath, isOurs, isConfigured: false })
   })
 
   test.each([
@@ -27,10 +27,10 @@ describe('--server', () => {
     ['http://127.0.0.1.example.com/', 'the token would be sent unencrypted'],
     ['unix:', 'the path of a socket'],
   ])('--server %s is a usage error', (text, reason) => {
-    expect(() => parseEndpoint(text)).toThrow(
+    expect(() => parseAdminEndpoint(text)).toThrow(
       expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) }),
     )
-    expect(() => parseEndpoint(text)).not.toThrow(/hidden/)
+    expect(() => parseAdminEndpoint(text)).not.toThrow(/hidden/)
   })
 })
 
@@ -45,7 +45,7 @@ describe('the admin endpoint from the configuration', () => {
     [['admin.listen={socket: /run/a.sock}'], 'unix:/run/a.sock', { socketPath: '/run/a.sock' }],
   ])('with the settings %j, the admin API is at %s', async (set, name, target) => {
     const config = await loadConfig({ set, cwd: '/', env: {} })
-    expect(configuredEndpoint(config)).toMatchObject({ name, target, isOurs: true, isConfigured: true })
+    expect(getConfiguredAdminEndpoint(config)).toMatchObject({ name, target, isOurs: true, isConfigured: true })
   })
 
   test.each([
@@ -53,6 +53,6 @@ describe('the admin endpoint from the configuration', () => {
     ['admin.listen.port=0', 'any free port'],
   ])("with %s, the error explains why the admin API's address is unknown", async (set, reason) => {
     const config = await loadConfig({ set: [set], cwd: '/', env: {} })
-    expect(() => configuredEndpoint(config)).toThrow(reason)
+    expect(() => getConfiguredAdminEndpoint(config)).toThrow(reason)
   })
 })

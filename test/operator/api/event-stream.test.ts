@@ -1,11 +1,11 @@
 import { Readable } from 'node:stream'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { readEventStream } from '../../../src/operator/api/event-stream.ts'
+import { readServerSentEvents } from '../../../src/operator/api/event-stream.ts'
 
 async function read(...chunks: (string | Buffer)[]): Promise<unknown[]> {
   const events: unknown[] = []
-  for await (const event of readEventStream(Readable.from(chunks.map((chunk) => Buffer.from(chunk)))))
+  for await (const event of readServerSentEvents(Readable.from(chunks.map((chunk) => Buffer.from(chunk)))))
     events.push(event)
   return events
 }

@@ -3,21 +3,21 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { ModulePage, PackagePage } from '../../../src/admin-api/stock.ts'
-import { PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
+import { CachedModulePage, CachedPackagePage } from '../../../src/admin-api/stock.ts'
+import { MIRROR_PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
 import { QUOTED_PROGRAM } from '../../programs.ts'
-import { AdminStandIn } from '../admin-stand-in.ts'
-import { cachedModule, cachedPackage } from '../samples.ts'
+import { StubAdminServer } from '../admin-stand-in.ts'
+import { sampleModule, samplePackage } from '../samples.ts'
 
 const run = promisify(execFile)
 
-let api: AdminStandIn
+let api: StubAdminServer
 
 beforeAll(async () => {
-  api = await AdminStandIn.start()
-  const items = [cachedPackage(), cachedPackage({ version: '5.99.0' }), cachedPackage({ platform: 'darwin_arm64' })]
-  api.respondWith('GET packages', PackagePage, { items, next: null })
-  api.respondWith('GET modules', ModulePage, { items: [cachedModule()], next: null })
+  api = await StubAdminServer.start()
+  const items = [samplePackage(), samplePackage({ version: '5.99.0' }), samplePackage({ platform: 'darwin_arm64' })]
+  api.respondWith('GET packages', CachedPackagePage, { items, next: null })
+  api.respondWith('GET modules', CachedModulePage, { items: [sampleModule()], next: null })
   const file = join(api.directory, 'terramirror')
   await writeFile(file, `#!/bin/sh\nexec ${QUOTED_PROGRAM} "$@"\n`)
   await chmod(file, 0o755)
@@ -28,7 +28,7 @@ afterAll(() => api[Symbol.asyncDispose]())
 async function complete(...words: string[]): Promise<string[]> {
   const script = `source <(terramirror completion bash); COMP_WORDS=(terramirror "$@"); COMP_CWORD=$#
     compopt() { :; }; __terramirror_complete; printf '%s\\n' "\${COMPREPLY[@]}"`
-  const env = { ...PROCESS_ENV, PATH: `${api.directory}:${process.env.PATH}` }
+  const env = { ...MIRROR_PROCESS_ENV, PATH: `${api.directory}:${process.env.PATH}` }
   const { stdout } = await run('bash', ['--norc', '-c', script, 'bash', ...words], { env })
   return stdout.split('\n').filter((line) => line !== '')
 }
@@ -51,7 +51,7 @@ test('shell completion offers cached addresses, versions and platforms, with or 
 })
 
 test('shell completion falls back to file names', async () => {
-  const env = { ...PROCESS_ENV, PATH: `${api.directory}:${process.env.PATH}` }
+  const env = { ...MIRROR_PROCESS_ENV, PATH: `${api.directory}:${process.env.PATH}` }
   const script = 'source <(terramirror completion bash); complete -p terramirror; terramirror complete -- warm ../x'
   const { stdout } = await run('bash', ['--norc', '-c', script], { env })
   expect(stdout).toBe('complete -o default -F __terramirror_complete terramirror\n:0\n')
@@ -62,6 +62,6 @@ test('shell completion offers no items if the mirror is unreachable', async () =
 })
 
 test.each(['zsh', 'fish'])('"terramirror completion" prints a script for %s', async (shell) => {
-  const { stdout } = await run(join(api.directory, 'terramirror'), ['completion', shell], { env: PROCESS_ENV })
+  const { stdout } = await run(join(api.directory, 'terramirror'), ['completion', shell], { env: MIRROR_PROCESS_ENV })
   expect(stdout).toContain('terramirror complete -- ')
 })

@@ -1,19 +1,19 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
-import { OriginList } from '../../../src/admin-api/stock.ts'
-import { textOf } from '../../../src/command-line/text-files.ts'
+import { OriginStateList } from '../../../src/admin-api/stock.ts'
+import { decodeTextFile } from '../../../src/command-line/text-files.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import { parseWarmSource } from '../../../src/terraform/protocol/warm-source.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 
 const AUTH = `auth:\n  tokens:\n    ci: { sha256: ${'9f2c'.repeat(16)} }\n`
 
 /** Runs a command in a directory with these files. */
 async function runIn(files: Readonly<Record<string, string>>, ...args: string[]) {
-  await using tempDir = await makeTempFolder()
+  await using tempDir = await createTempDirectory()
   for (const [name, text] of Object.entries(files)) await writeFile(join(tempDir.path, name), text)
   vi.spyOn(process, 'cwd').mockReturnValue(tempDir.path)
   return await runCommand(args, { SECRET: 'planted'.repeat(8) })
@@ -21,7 +21,7 @@ async function runIn(files: Readonly<Record<string, string>>, ...args: string[])
 
 describe('terramirror config', () => {
   test('prints settings that load as the same configuration', async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'config.yaml')
     const yaml = `
       archives: { maxSize: 20GiB, minFree: 1500MB }
@@ -96,7 +96,7 @@ describe('terramirror config', () => {
 
   test('a command with --server and a token ignores an invalid configuration file in its directory', async () => {
     using api = new MockedAdminApi()
-    api.respondWith('GET origins', OriginList, { items: [], next: null })
+    api.respondWith('GET origins', OriginStateList, { items: [], next: null })
     const files = { 'config.yaml': 'listen: [', 'config.yml': 'listen: [' }
     expect((await runIn(files, 'origins', ...api.options)).code).toBe(0)
     expect((await runIn(files, 'origins', '--config', 'config.yml', ...api.options)).code).toBe(1)
@@ -154,7 +154,7 @@ describe('terramirror config', () => {
 
 test('a warm list accepts versions with a "v" prefix, and rejects CR line endings', () => {
   expect(parseWarmSource('acme/widget v1.0.0')).toEqual({ source: 'acme/widget', version: '1.0.0' })
-  expect(() => textOf(Buffer.from('# nightly\racme/widget\r'), 'list')).toThrow('list has CR line endings')
+  expect(() => decodeTextFile(Buffer.from('# nightly\racme/widget\r'), 'list')).toThrow('list has CR line endings')
 })
 
 describe('a directory without a mirror', () => {

@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { PinPage, PinSet, PurgeResult, RefreshResult } from '../../../src/admin-api/changes.ts'
-import { Explanation } from '../../../src/admin-api/explain.ts'
-import { ModulePage, OriginList, PackagePage, Statistics } from '../../../src/admin-api/stock.ts'
+import { PinSet, PinSetPage, PurgeResult, RefreshResult } from '../../../src/admin-api/changes.ts'
+import { ExplainResult } from '../../../src/admin-api/explain.ts'
+import { CachedModulePage, CachedPackagePage, MirrorStatistics, OriginStateList } from '../../../src/admin-api/stock.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { problem } from '../admin-routes.ts'
+import { adminErrorBody } from '../admin-routes.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
-import { cachedModule, cachedPackage, statistics, TIME } from '../samples.ts'
+import { SAMPLE_STATISTICS, SAMPLE_TIMESTAMP, sampleModule, samplePackage } from '../samples.ts'
 
 let api: MockedAdminApi
 
@@ -19,10 +19,10 @@ const json = ({ stdout }: { stdout: string }) => JSON.parse(stdout)
 
 function stubTwoPackagePages(): void {
   api.route('GET packages', ({ query }) => ({
-    body: PackagePage.parse(
+    body: CachedPackagePage.parse(
       query.cursor === undefined
-        ? { items: [cachedPackage()], next: 'c1' }
-        : { items: [cachedPackage({ platform: 'darwin_arm64' })], next: null },
+        ? { items: [samplePackage()], next: 'c1' }
+        : { items: [samplePackage({ platform: 'darwin_arm64' })], next: null },
     ),
   }))
 }
@@ -40,9 +40,12 @@ describe('terramirror list', () => {
   })
 
   test('works with an older mirror that cannot list uncached in-house items', async () => {
-    const rejection = { ...Object(problem('REQUEST_INVALID', 'not valid')), problems: ['query.published: unknown'] }
+    const rejection = {
+      ...Object(adminErrorBody('REQUEST_INVALID', 'not valid')),
+      problems: ['query.published: unknown'],
+    }
     api.route('GET packages', ({ query }) =>
-      'published' in query ? { status: 400, body: rejection } : { body: { items: [cachedPackage()], next: null } },
+      'published' in query ? { status: 400, body: rejection } : { body: { items: [samplePackage()], next: null } },
     )
     expect(json(await run('list', '--json')).items).toHaveLength(1)
   })
@@ -53,13 +56,13 @@ describe('terramirror list', () => {
     expect(table.stdout.match(/hashicorp\/aws/g)).toHaveLength(2)
     expect(table.stderr).toBe('')
     const document = json(await run('list', '--all', '--json'))
-    expect(PackagePage.parse(document)).toEqual(document)
+    expect(CachedPackagePage.parse(document)).toEqual(document)
     expect(document).toMatchObject({ items: [{ platform: 'linux_amd64' }, { platform: 'darwin_arm64' }], next: null })
     expect(json(await run('list', '--json'))).toMatchObject({ items: [{}], next: 'c1' })
   })
 
   test('sends its filters as query parameters', async () => {
-    api.respondWith('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [], next: null })
     const { code, stdout, stderr } = await run(
       'list',
       'aws',
@@ -82,7 +85,7 @@ describe('terramirror list', () => {
   })
 
   test('--modules lists modules', async () => {
-    api.respondWith('GET modules', ModulePage, { items: [cachedModule()], next: null })
+    api.respondWith('GET modules', CachedModulePage, { items: [sampleModule()], next: null })
     const { stdout } = await run('list', '--modules', '--name', 'vpc', '--type', 'aws')
     expect(stdout).toMatch(/^MODULE .*\nregistry\.terraform\.io\/terraform-aws-modules\/vpc\/aws +5\.1\.0 +54\.3 kB/)
     expect(api.requests[0]?.query).toMatchObject({ name: 'vpc', type: 'aws' })
@@ -98,7 +101,7 @@ describe('terramirror list', () => {
   })
 
   test('fails instead of looping if the mirror repeats a cursor', async () => {
-    api.respondWith('GET packages', PackagePage, { items: [], next: 'again' })
+    api.respondWith('GET packages', CachedPackagePage, { items: [], next: 'again' })
     const { code, stderr } = await run('list', '--all')
     expect([code, stderr]).toEqual([1, expect.stringContaining('returned the same page again')])
   })
@@ -106,7 +109,7 @@ describe('terramirror list', () => {
 
 describe('terramirror show', () => {
   test("prints a package's hashes, signer, origin, usage and pins", async () => {
-    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
     const { code, stdout } = await run('show', 'hashicorp/aws', '5.100.0', 'linux_amd64')
     expect(code).toBe(0)
     for (const pattern of [
@@ -120,7 +123,7 @@ describe('terramirror show', () => {
       expect(stdout).toMatch(pattern)
     }
     const query = { published: 'true', namespace: 'hashicorp', type: 'aws', version: '5.100.0', limit: '500' }
-    expect(json(await run('show', 'hashicorp/aws 5.100.0', '--json')).items).toEqual([cachedPackage()])
+    expect(json(await run('show', 'hashicorp/aws 5.100.0', '--json')).items).toEqual([samplePackage()])
     expect(api.requests.map((request) => request.query)).toEqual([
       { ...query, platform: 'linux_amd64' },
       { ...query, details: 'true' },
@@ -128,7 +131,7 @@ describe('terramirror show', () => {
   })
 
   test("prints a module's dependencies, including those that are not mirrored", async () => {
-    api.respondWith('GET modules', ModulePage, { items: [cachedModule()], next: null })
+    api.respondWith('GET modules', CachedModulePage, { items: [sampleModule()], next: null })
     const { stdout } = await run('show', 'registry.terraform.io/terraform-aws-modules/vpc/aws@5.1.0')
     expect(stdout).toMatch(/^calls +registry\.terraform\.io\/acme\/flow\/aws ~> 1\.0$/m)
     expect(stdout).toMatch(/^calls, not mirrored +git::https:\/\/example\.com\/x\.git$/m)
@@ -137,7 +140,7 @@ describe('terramirror show', () => {
   })
 
   test('"show" fails if the item is not cached', async () => {
-    api.respondWith('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [], next: null })
     const { code, stderr } = await run('show', 'hashicorp/aws')
     expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for hashicorp/aws')])
   })
@@ -157,7 +160,7 @@ describe('terramirror purge', () => {
   })
 
   test("looks up the item's origin and removes the item with --yes", async () => {
-    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
     api.respondWith('DELETE packages/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64', PurgeResult, removed)
     const { code, stdout } = await run('purge', 'hashicorp/aws', '5.100.0', 'linux_amd64', '--yes')
     expect([code, stdout]).toEqual([0, `removed  ${removed.removed[0]}\n1 removed, 123 MB freed\n`])
@@ -165,7 +168,7 @@ describe('terramirror purge', () => {
   })
 
   test('"purge" fails if the item is not cached', async () => {
-    api.respondWith('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [], next: null })
     api.respondWith('DELETE packages/a.example/acme/typo', PurgeResult, { removed: [], pinned: [], bytes: 0 })
     for (const name of ['acme/typo', 'a.example/acme/typo']) {
       const { code, stderr } = await run('purge', name, '--yes')
@@ -174,8 +177,8 @@ describe('terramirror purge', () => {
   })
 
   test('requires a host name if the item is cached from two origins', async () => {
-    const items = [cachedPackage(), cachedPackage({ origin: 'registry.opentofu.org' })]
-    api.respondWith('GET packages', PackagePage, { items, next: null })
+    const items = [samplePackage(), samplePackage({ origin: 'registry.opentofu.org' })]
+    api.respondWith('GET packages', CachedPackagePage, { items, next: null })
     const { code, stderr } = await run('purge', 'hashicorp/aws', '--yes')
     expect(code).toBe(2)
     expect(stderr).toContain('name one: registry.terraform.io/hashicorp/aws or registry.opentofu.org/hashicorp/aws')
@@ -236,7 +239,7 @@ describe('terramirror refresh', () => {
   })
 
   test('reports a 409 error body as an error, although a valid result can also have status 409', async () => {
-    api.route('POST refresh', () => ({ status: 409, body: problem('ACCEPT_REQUIRED', 'needs a yes') }))
+    api.route('POST refresh', () => ({ status: 409, body: adminErrorBody('ACCEPT_REQUIRED', 'needs a yes') }))
     const { code, stderr } = await run('refresh', 'acme/widget', '1.0.0')
     expect([code, stderr]).toEqual([1, expect.stringContaining('needs a yes (ACCEPT_REQUIRED')])
   })
@@ -252,7 +255,7 @@ describe('terramirror refresh', () => {
 describe('terramirror pin', () => {
   const prod = {
     name: 'prod',
-    updatedAt: TIME,
+    updatedAt: SAMPLE_TIMESTAMP,
     items: ['registry.terraform.io/hashicorp/aws'],
     held: 3,
     bytes: 5_000_000,
@@ -277,9 +280,9 @@ describe('terramirror pin', () => {
   })
 
   test('lists, shows and deletes pin sets, and lists by default', async () => {
-    api.respondWith('GET pins', PinPage, { items: [prod], next: null })
+    api.respondWith('GET pins', PinSetPage, { items: [prod], next: null })
     api.respondWith('GET pins/prod', PinSet, prod)
-    api.route('GET pins/other', () => ({ status: 404, body: problem('ITEM_NOT_FOUND', 'no such set') }))
+    api.route('GET pins/other', () => ({ status: 404, body: adminErrorBody('ITEM_NOT_FOUND', 'no such set') }))
     api.route('DELETE pins/prod', () => ({ body: {} }))
     for (const args of [['pin'], ['pin', 'list']]) {
       expect((await run(...args)).stdout).toMatch(/^NAME +CACHED +SIZE +UPDATED\nprod +3 +5 MB +\d+ \w+ ago\n$/)
@@ -293,13 +296,19 @@ describe('terramirror pin', () => {
 
 describe('terramirror explain', () => {
   test('prints each finding with its status marker, result and details', async () => {
-    api.respondWith('GET explain', Explanation, {
+    api.respondWith('GET explain', ExplainResult, {
       address: 'registry.terraform.io/hashicorp/aws',
       version: '5.100.0',
       summary: 'It is served for linux_amd64.',
       findings: [
         { about: 'policy', verdict: 'ok', text: 'The origin is allowed.' },
-        { about: 'release', verdict: 'ok', text: 'Known.', authentication: cachedPackage().authentication, at: TIME },
+        {
+          about: 'release',
+          verdict: 'ok',
+          text: 'Known.',
+          authentication: samplePackage().authentication,
+          at: SAMPLE_TIMESTAMP,
+        },
         {
           about: 'list',
           verdict: 'stale',
@@ -320,7 +329,7 @@ describe('terramirror explain', () => {
       'ok  policy   The origin is allowed.',
       'ok  release  Known.',
       expect.stringMatching(/^ {13}authenticated by checksums signed with key 34365D9472D7468F/),
-      `             at ${TIME}`,
+      `             at ${SAMPLE_TIMESTAMP}`,
       '!   list     stale: The origin (UPSTREAM_TIMEOUT)',
       '             did not answer.',
       '             https://x/',
@@ -332,9 +341,9 @@ describe('terramirror explain', () => {
   })
 
   test('merges findings that are identical for several platforms', async () => {
-    const { authentication } = cachedPackage()
+    const { authentication } = samplePackage()
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
-    api.respondWith('GET explain', Explanation, {
+    api.respondWith('GET explain', ExplainResult, {
       ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
       findings: platforms.flatMap((name) => [
         {
@@ -361,7 +370,7 @@ describe('terramirror explain', () => {
 
   test('prints one line per platform if an older mirror omits the "part" field', async () => {
     const abouts = ['archive linux_amd64', 'archive linux_arm64']
-    api.respondWith('GET explain', Explanation, {
+    api.respondWith('GET explain', ExplainResult, {
       ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
       findings: abouts.map((about) => ({ about, verdict: 'missing' as const, text: 'Not cached.' })),
     })
@@ -371,7 +380,7 @@ describe('terramirror explain', () => {
 })
 
 test('terramirror stats prints the traffic saved, the disk usage and the most used items', async () => {
-  api.respondWith('GET stats', Statistics, statistics)
+  api.respondWith('GET stats', MirrorStatistics, SAMPLE_STATISTICS)
   const { code, stdout } = await run('stats')
   expect(code).toBe(0)
   for (const pattern of [
@@ -386,20 +395,27 @@ test('terramirror stats prints the traffic saved, the disk usage and the most us
   ]) {
     expect(stdout).toMatch(pattern)
   }
-  expect(json(await run('stats', '--json'))).toEqual(statistics)
+  expect(json(await run('stats', '--json'))).toEqual(SAMPLE_STATISTICS)
 })
 
 test("terramirror origins prints each origin's health, last error and next attempt", async () => {
   const rest = { signatures: 'required' as const, packages: 3, modules: 0 }
   const retryAt = new Date(Date.now() + 200_000).toISOString()
-  api.respondWith('GET origins', OriginList, {
+  api.respondWith('GET origins', OriginStateList, {
     items: [
-      { host: 'registry.terraform.io', health: 'well', lastAnswerAt: TIME, lastError: null, retryAt: null, ...rest },
+      {
+        host: 'registry.terraform.io',
+        health: 'well',
+        lastAnswerAt: SAMPLE_TIMESTAMP,
+        lastError: null,
+        retryAt: null,
+        ...rest,
+      },
       {
         host: 'registry.acme.example',
         health: 'backingOff',
         lastAnswerAt: null,
-        lastError: { at: TIME, error: 'it did not answer', code: 'UPSTREAM_TIMEOUT' },
+        lastError: { at: SAMPLE_TIMESTAMP, error: 'it did not answer', code: 'UPSTREAM_TIMEOUT' },
         retryAt,
         ...rest,
       },

@@ -1,12 +1,18 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PinSet } from '../../../src/admin-api/changes.ts'
 import { Job, type JobEvent, JobPage, JobWithItems } from '../../../src/admin-api/jobs.ts'
-import { PackagePage } from '../../../src/admin-api/stock.ts'
-import { WarmPlan, WarmStarted } from '../../../src/admin-api/warm.ts'
+import { CachedPackagePage } from '../../../src/admin-api/stock.ts'
+import { WarmPlan, WarmStartedResponse } from '../../../src/admin-api/warm.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { problem } from '../admin-routes.ts'
+import { adminErrorBody } from '../admin-routes.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
-import { badItem, cachedPackage, finishedJob, job, TIME } from '../samples.ts'
+import {
+  SAMPLE_TIMESTAMP,
+  sampleFailedJobItem,
+  sampleFinishedJob,
+  samplePackage,
+  sampleRunningJob,
+} from '../samples.ts'
 
 let api: MockedAdminApi
 
@@ -19,12 +25,12 @@ const run = (...args: string[]) => runCommand([...args, ...api.options])
 const json = ({ stdout }: { stdout: string }) => JSON.parse(stdout)
 
 /** Stubs a job that finishes in the state `end`, with an event for each failed item. */
-function stubJob(end: Job, failedItems: ReturnType<typeof badItem>[] = []): void {
+function stubJob(end: Job, failedItems: ReturnType<typeof sampleFailedJobItem>[] = []): void {
   const route = end.kind === 'warm' ? 'POST warm' : 'POST verify'
-  api.respondWith(route, WarmStarted, job({ kind: end.kind, state: 'queued' }), 202)
+  api.respondWith(route, WarmStartedResponse, sampleRunningJob({ kind: end.kind, state: 'queued' }), 202)
   api.route('GET jobs/job-1/events', async function* () {
     const events: JobEvent[] = [
-      { event: 'job', data: job({ kind: end.kind }) },
+      { event: 'job', data: sampleRunningJob({ kind: end.kind }) },
       ...failedItems.map((data) => ({ event: 'item' as const, data })),
       { event: 'job', data: end },
     ]
@@ -35,7 +41,7 @@ function stubJob(end: Job, failedItems: ReturnType<typeof badItem>[] = []): void
 
 describe('terramirror warm', () => {
   test('sends the requested items, reports failures as they occur, and prints a summary', async () => {
-    stubJob(finishedJob({ done: 1, held: 1, refused: 1 }), [badItem()])
+    stubJob(sampleFinishedJob({ done: 1, held: 1, refused: 1 }), [sampleFailedJobItem()])
     const { code, stdout, stderr } = await run('warm', 'hashicorp/aws@~> 5.0', '--platform', 'linux_amd64')
     expect(code).toBe(1)
     const reason =
@@ -55,38 +61,44 @@ describe('terramirror warm', () => {
   })
 
   test.each([
-    [finishedJob({ done: 2, held: 3 }), 0],
-    [finishedJob({}), 0],
-    [finishedJob({ done: 2, failed: 1 }), 1],
-    [finishedJob({ done: 2, notPublished: 1 }), 1],
-    [finishedJob({ done: 2 }, { state: 'failed', reason: 'the disk is full' }), 1],
-    [finishedJob({ done: 2 }, { state: 'cancelled' }), 1],
+    [sampleFinishedJob({ done: 2, held: 3 }), 0],
+    [sampleFinishedJob({}), 0],
+    [sampleFinishedJob({ done: 2, failed: 1 }), 1],
+    [sampleFinishedJob({ done: 2, notPublished: 1 }), 1],
+    [sampleFinishedJob({ done: 2 }, { state: 'failed', reason: 'the disk is full' }), 1],
+    [sampleFinishedJob({ done: 2 }, { state: 'cancelled' }), 1],
   ])('exits with 0 only if the job is done and no item failed (%#)', async (end, code) => {
     stubJob(end)
     expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(code)
   })
 
   test('prints the job and its failed items with --json', async () => {
-    stubJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
+    stubJob(sampleFinishedJob({ done: 1, refused: 1 }), [sampleFailedJobItem()])
     const result = await run('warm', 'hashicorp/aws', '--json', '--quiet')
     expect([result.code, result.stderr]).toEqual([1, ''])
     const document = json(result)
     expect(JobWithItems.parse(document)).toEqual(document)
-    expect(document).toMatchObject({ id: 'job-1', state: 'done', items: [badItem()], next: null })
+    expect(document).toMatchObject({ id: 'job-1', state: 'done', items: [sampleFailedJobItem()], next: null })
   })
 
   test('lists the root modules and what is not covered, which fails only with --strict', async () => {
-    const gap = { file: 'a/main.tf', line: 2, reason: 'it is gone', remedy: 'Find it.', item: badItem().item }
+    const gap = {
+      file: 'a/main.tf',
+      line: 2,
+      reason: 'it is gone',
+      remedy: 'Find it.',
+      item: sampleFailedJobItem().item,
+    }
     const roots = [{ path: 'a', clients: ['tofu' as const] }]
     const coverage = { roots, rootCount: 1, notCovered: [gap], notCoveredCount: 1, optionalFailures: 1 }
-    stubJob(finishedJob({ refused: 1 }, { coverage }), [badItem()])
+    stubJob(sampleFinishedJob({ refused: 1 }, { coverage }), [sampleFailedJobItem()])
     const { code, stdout } = await run('warm', 'hashicorp/aws', '-q')
     const report = ['roots: 1', '  for tofu: a', 'not covered: 1', '  a/main.tf:2: it is gone', '    Find it.', '']
     expect([code, stdout.split('\n').slice(1)]).toEqual([0, report])
     const strict = await run('warm', 'hashicorp/aws', '-q', '--strict', '--json')
     expect([strict.code, json(strict)]).toMatchObject([1, { coverage }])
     expect((await run('jobs', 'show', 'job-1')).stdout).toContain(report.join('\n'))
-    stubJob(finishedJob({ refused: 2 }, { coverage }), [badItem()])
+    stubJob(sampleFinishedJob({ refused: 2 }, { coverage }), [sampleFailedJobItem()])
     expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(1)
   })
 
@@ -126,7 +138,7 @@ describe('terramirror warm', () => {
   })
 
   test('prints only the job ID with --detach', async () => {
-    stubJob(finishedJob({ done: 1 }))
+    stubJob(sampleFinishedJob({ done: 1 }))
     const { code, stdout, stderr } = await run('warm', 'hashicorp/aws', '--detach')
     expect([code, stdout]).toEqual([0, 'job-1\n'])
     expect(stderr).toContain('terramirror jobs watch job-1')
@@ -134,18 +146,27 @@ describe('terramirror warm', () => {
   })
 
   test("pins the job's items with --pin, unless the job was canceled", async () => {
-    stubJob(finishedJob({ done: 1 }))
-    api.respondWith('PUT pins/prod', PinSet, { name: 'prod', updatedAt: TIME, items: ['x'], held: 1, bytes: 5_000_000 })
+    stubJob(sampleFinishedJob({ done: 1 }))
+    api.respondWith('PUT pins/prod', PinSet, {
+      name: 'prod',
+      updatedAt: SAMPLE_TIMESTAMP,
+      items: ['x'],
+      held: 1,
+      bytes: 5_000_000,
+    })
     const { code, stderr } = await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
     expect([code, stderr]).toEqual([0, 'terramirror: pinned as prod: 1 cached, 5 MB\n'])
     expect(api.requests.at(-1)).toMatchObject({ method: 'PUT', body: { jobs: ['job-1'] } })
-    stubJob(finishedJob({ done: 1 }, { state: 'cancelled' }))
+    stubJob(sampleFinishedJob({ done: 1 }, { state: 'cancelled' }))
     await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
     expect(api.requests.at(-1)?.method).toBe('GET')
   })
 
   test('exits with 2 if the admin API rejects the arguments', async () => {
-    api.route('POST warm', () => ({ status: 400, body: problem('CONSTRAINT_INVALID', '"5.x" is no constraint') }))
+    api.route('POST warm', () => ({
+      status: 400,
+      body: adminErrorBody('CONSTRAINT_INVALID', '"5.x" is no constraint'),
+    }))
     const { code, stderr } = await run('warm', 'hashicorp/aws@5.x')
     expect([code, stderr]).toEqual([2, expect.stringContaining('"5.x" is no constraint')])
   })
@@ -164,7 +185,7 @@ describe('terramirror warm', () => {
 
 describe('terramirror verify', () => {
   test('sends the name prefix, the repair flag and the rate limit', async () => {
-    stubJob(finishedJob({ done: 2 }, { kind: 'verify' }))
+    stubJob(sampleFinishedJob({ done: 2 }, { kind: 'verify' }))
     const { code, stdout } = await run('verify', 'registry.terraform.io/hashicorp/', '--no-repair', '--rate', '20MB')
     expect([code, stdout]).toEqual([0, 'verify done in 3 min 20 s: 2 intact; 2 MB\n'])
     expect(api.requests[0]?.body).toEqual({
@@ -177,8 +198,8 @@ describe('terramirror verify', () => {
   })
 
   test('accepts an item name without a host, and looks up its origin', async () => {
-    stubJob(finishedJob({ done: 1 }, { kind: 'verify' }))
-    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    stubJob(sampleFinishedJob({ done: 1 }, { kind: 'verify' }))
+    api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
     const name = 'registry.terraform.io/hashicorp/aws 5.100.0'
     for (const args of [['hashicorp/aws', '5.100.0'], ['hashicorp/aws@5.100.0']]) {
       expect((await run('verify', ...args)).code).toBe(0)
@@ -191,7 +212,7 @@ describe('terramirror verify', () => {
   })
 
   test('"verify" fails if the item is not cached', async () => {
-    api.respondWith('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [], next: null })
     const { code, stderr } = await run('verify', 'acme/typo')
     expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for acme/typo')])
   })
@@ -203,7 +224,7 @@ describe('terramirror verify', () => {
 
 describe('terramirror jobs', () => {
   test('lists jobs', async () => {
-    api.respondWith('GET jobs', JobPage, { items: [finishedJob({ done: 2, failed: 1 })], next: null })
+    api.respondWith('GET jobs', JobPage, { items: [sampleFinishedJob({ done: 2, failed: 1 })], next: null })
     for (const args of [['jobs'], ['jobs', 'list']]) {
       expect((await run(...args)).stdout).toMatch(/^JOB .*\njob-1 +warm +done +\d+ \w+ ago +3\/3 +2 MB +1\n$/)
     }
@@ -213,8 +234,8 @@ describe('terramirror jobs', () => {
   test('"jobs show" prints a job and its items, and every page with --all', async () => {
     api.route('GET jobs/job-1', ({ query }) => ({
       body: JobWithItems.parse({
-        ...finishedJob({ done: 1, refused: 1 }),
-        items: [query.cursor === undefined ? badItem() : badItem({ item: 'second' })],
+        ...sampleFinishedJob({ done: 1, refused: 1 }),
+        items: [query.cursor === undefined ? sampleFailedJobItem() : sampleFailedJobItem({ item: 'second' })],
         next: query.cursor === undefined ? 'c1' : null,
       }),
     }))
@@ -227,7 +248,7 @@ describe('terramirror jobs', () => {
   })
 
   test('"jobs watch" prints a summary, or a stream of JSON lines with --json', async () => {
-    stubJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
+    stubJob(sampleFinishedJob({ done: 1, refused: 1 }), [sampleFailedJobItem()])
     const text = await run('jobs', 'watch', 'job-1')
     expect([text.code, text.stdout]).toEqual([1, expect.stringContaining('warm done in 3 min 20 s')])
     const lines = await run('jobs', 'watch', 'job-1', '--json')
@@ -240,12 +261,12 @@ describe('terramirror jobs', () => {
   })
 
   test('"jobs cancel" cancels a job', async () => {
-    api.respondWith('DELETE jobs/job-1', Job, finishedJob({ done: 1 }, { state: 'cancelled' }))
+    api.respondWith('DELETE jobs/job-1', Job, sampleFinishedJob({ done: 1 }, { state: 'cancelled' }))
     expect((await run('jobs', 'cancel', 'job-1')).stdout).toMatch(/^job +job-1, warm, cancelled$/m)
   })
 
   test('"jobs show" fails for an unknown job', async () => {
-    api.route('GET jobs/no', () => ({ status: 404, body: problem('ITEM_NOT_FOUND', 'there is no job no') }))
+    api.route('GET jobs/no', () => ({ status: 404, body: adminErrorBody('ITEM_NOT_FOUND', 'there is no job no') }))
     const { code, stderr } = await run('jobs', 'show', 'no')
     expect([code, stderr]).toEqual([1, expect.stringContaining('there is no job no (ITEM_NOT_FOUND')])
   })

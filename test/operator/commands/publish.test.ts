@@ -7,19 +7,19 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
 import { CommandError } from '../../../src/command-line/command-error.ts'
-import { reportFailure } from '../../../src/command-line/report-failure.ts'
-import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
-import type { ModuleOptions } from '../../../src/operator/publish/module-selection.ts'
+import { printCommandFailure } from '../../../src/command-line/report-failure.ts'
+import { prepareModuleUpload } from '../../../src/operator/publish/module-release.ts'
+import type { ModulePublishOptions } from '../../../src/operator/publish/module-selection.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import {
-  directoryWith,
-  type Files,
-  NETWORK,
-  release,
-  TOOL,
-  write,
-  zipOf,
+  buildExecutableZip,
+  buildReleaseFiles,
+  type FileContentsByPath,
+  IN_HOUSE_MODULE,
+  IN_HOUSE_PROVIDER,
+  tempDirectoryWithFiles,
+  writeFileTree,
 } from '../../server/in-house/in-house-fixture.ts'
 
 const TF = 'output "a" { value = 1 }\n'
@@ -33,17 +33,17 @@ function git(cwd: string, ...args: string[]): void {
 }
 
 /** A repository that tracks `files`, even those that it ignores. */
-async function checkout(files: Files, untracked: Files = {}): Promise<string> {
-  const directory = await directoryWith(files)
+async function checkout(files: FileContentsByPath, untracked: FileContentsByPath = {}): Promise<string> {
+  const directory = await tempDirectoryWithFiles(files)
   git(directory, 'init')
   git(directory, 'add', '--force', '.')
   git(directory, 'commit', '-m', 'Release')
-  return await write(directory, untracked)
+  return await writeFileTree(directory, untracked)
 }
 
-async function check(directory: string, options: Partial<ModuleOptions> = {}) {
+async function check(directory: string, options: Partial<ModulePublishOptions> = {}) {
   await using resources = new AsyncDisposableStack()
-  return await readModuleRelease([directory], { include: [], exclude: [], ...RELEASE, ...options }, resources)
+  return await prepareModuleUpload([directory], { include: [], exclude: [], ...RELEASE, ...options }, resources)
 }
 
 async function preview(args: readonly string[], env = {}) {
@@ -54,8 +54,9 @@ async function preview(args: readonly string[], env = {}) {
   return { code, stderr, files: result.files.map(({ path }) => path), leftOut }
 }
 
-const previewModule = (path: string, ...options: string[]) => preview([path, NETWORK, '1.0.0', ...options])
-const previewProvider = async (files: Files) => await preview([await directoryWith(files), TOOL])
+const previewModule = (path: string, ...options: string[]) => preview([path, IN_HOUSE_MODULE, '1.0.0', ...options])
+const previewProvider = async (files: FileContentsByPath) =>
+  await preview([await tempDirectoryWithFiles(files), IN_HOUSE_PROVIDER])
 
 describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', () => {
   const tracked = {
@@ -77,38 +78,38 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
         'notes/': 'not tracked by git',
       },
     })
-    const { stdout } = await runCommand(['publish', directory, NETWORK, '1.0.0', '--dry-run'])
+    const { stdout } = await runCommand(['publish', directory, IN_HOUSE_MODULE, '1.0.0', '--dry-run'])
     expect(stdout).toMatch(/25 B {2}main\.tf\n.*debug\.log \(ignored by git\).*nothing was published/s)
   })
 
   test("falls back to the parent directories' .gitignore files if git is not installed", async () => {
     const directory = join(await checkout(tracked, local), 'net')
-    expect(await preview([directory, NETWORK, '1.0.0'], { PATH: directory })).toMatchObject({
+    expect(await preview([directory, IN_HOUSE_MODULE, '1.0.0'], { PATH: directory })).toMatchObject({
       files: ['main.tf', 'notes/a.txt'],
       stderr: expect.stringContaining('git is not installed'),
     })
     const forced = await checkout({ '.gitignore': '*_override.tf', 'main.tf': TF, 'a_override.tf': TF })
-    expect(await preview([forced, NETWORK, '1.0.0'], { PATH: forced })).toMatchObject({
+    expect(await preview([forced, IN_HOUSE_MODULE, '1.0.0'], { PATH: forced })).toMatchObject({
       code: 2,
       stderr: expect.stringContaining('may use a_override.tf'),
     })
-    expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
+    expect((await preview([forced, IN_HOUSE_MODULE, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
   })
 
   test("reads another user's checkout without running programs from its git configuration", async () => {
     const top = await checkout({ 'net/main.tf': TF, 'net/key.pem': '' }, { 'net/token.json': '' })
     const directory = join(top, 'net')
     git(top, '-c', 'protocol.file.allow=always', 'submodule', 'add', await checkout({ 'a.txt': '' }), 'net/lib')
-    await write(directory, { 'lib/token.json': '' })
+    await writeFileTree(directory, { 'lib/token.json': '' })
     git(top, 'config', 'core.fsmonitor', `touch '${top}/ran' #`)
     const env = { GIT_TEST_ASSUME_DIFFERENT_OWNER: '1', GIT_CONFIG_GLOBAL: '/dev/null', GIT_CONFIG_NOSYSTEM: '1' }
-    expect(await preview([directory, NETWORK, '1.0.0'], env)).toMatchObject({
+    expect(await preview([directory, IN_HOUSE_MODULE, '1.0.0'], env)).toMatchObject({
       code: 0,
       files: ['key.pem', 'lib/a.txt', 'main.tf'],
       stderr: expect.stringContaining('safe.directory'),
     })
-    await write(top, { '.gitattributes': '*.pem filter=git-crypt\n' })
-    expect((await preview([directory, NETWORK, '1.0.0'], env)).stderr).toMatch(/decrypted.*: key\.pem/)
+    await writeFileTree(top, { '.gitattributes': '*.pem filter=git-crypt\n' })
+    expect((await preview([directory, IN_HOUSE_MODULE, '1.0.0'], env)).stderr).toMatch(/decrypted.*: key\.pem/)
     expect(await readdir(top)).not.toContain('ran')
   })
 
@@ -118,7 +119,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
     git(directory, 'clone', '-c', 'core.autocrlf=true', '.', 'clone')
     await using resources = new AsyncDisposableStack()
     const options = { include: [], exclude: [], ...RELEASE }
-    const release = await readModuleRelease([join(directory, 'clone')], options, resources)
+    const release = await prepareModuleUpload([join(directory, 'clone')], options, resources)
     expect(release.errors).toEqual([])
     for (const [path, content] of Object.entries({ ...files, 'a.bat': 'a\r\n' })) {
       const file = release.files.get(path)
@@ -129,7 +130,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
   test('fails if git stores a file through a filter such as git-crypt', async () => {
     const attributes = 'keys/** filter=git-crypt\n*.zip filter=lfs\n*.md -filter\n'
     const top = await checkout({ 'net/main.tf': TF, 'net/keys/a.pem': '', 'net/a.zip': '', 'net/keys/b.md': '' })
-    const directory = await write(join(top, 'net'), { '.gitattributes': attributes })
+    const directory = await writeFileTree(join(top, 'net'), { '.gitattributes': attributes })
     expect(await previewModule(directory, '--include', 'keys/')).toMatchObject({
       code: 2,
       stderr: expect.stringMatching(/decrypted.*: keys\/a\.pem\.\n/),
@@ -164,15 +165,15 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
     await chmod(join(directory, 'clone/run.sh'), 0o644)
     await using resources = new AsyncDisposableStack()
     const options = { include: [], exclude: [], ...RELEASE }
-    const { files } = await readModuleRelease([join(directory, 'clone')], options, resources)
+    const { files } = await prepareModuleUpload([join(directory, 'clone')], options, resources)
     expect(Object.fromEntries(files)).toMatchObject({ link: { size: TF.length }, 'run.sh': { executable: true } })
   })
 
   test("fails on changes hidden from git, merge conflicts, or commits after the version's tag", async () => {
     const directory = await checkout({ 'main.tf': TF, 'a.json': '', 'b.json': '', 'c.yaml': '' })
     git(directory, 'tag', 'v1.0.0')
-    git(await write(directory, { 'c.yaml': 'mine' }), 'stash')
-    git(await write(directory, { 'c.yaml': 'theirs', 'main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
+    git(await writeFileTree(directory, { 'c.yaml': 'mine' }), 'stash')
+    git(await writeFileTree(directory, { 'c.yaml': 'theirs', 'main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
     expect(() => git(directory, 'stash', 'pop')).toThrow()
     git(directory, 'update-index', '--assume-unchanged', 'a.json')
     git(directory, 'update-index', '--skip-worktree', 'b.json')
@@ -181,7 +182,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
       stderr: expect.stringMatching(/hides.*: a\.json, b\.json\.\n.*conflicts.*: c\.yaml\.\n.*tag.*: main\.tf\.\n/),
     })
     const named = ['--include', 'a.json', '--exclude', 'b.json', '--exclude', 'c.yaml']
-    expect((await preview([directory, NETWORK, '1.1.0', ...named])).code).toBe(0)
+    expect((await preview([directory, IN_HOUSE_MODULE, '1.1.0', ...named])).code).toBe(0)
   })
 
   test('warns about a tracked secret, and does not let an --include wildcard add an untracked one', async () => {
@@ -265,7 +266,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
     const directory = join(await checkout(tracked, { ...local, "net/it's [a].txt": '' }), 'net')
     const { code, stderr } = await previewModule(directory, '--strict')
     using written = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
-    reportFailure(new CommandError(stderr))
+    printCommandFailure(new CommandError(stderr))
     const [exclude, include] = String(written.mock.lastCall).match(/^ +--(?:ex|in)clude.*/gm) ?? []
     expect([code, include]).toEqual([2, expect.not.stringContaining('.env')])
     const pasted = execFileSync('sh', ['-c', `printf '%s\\n' ${exclude}`], { encoding: 'utf8' })
@@ -285,7 +286,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
     const top = await checkout({ 'aws/net/main.tf': TF, 'aws/net/a': '', 'aws/net/b': '', 'gcp/net/main.tf': TF })
     git(top, 'tag', tag)
     git(top, 'rm', 'aws/net/b')
-    const directory = await write(join(top, 'aws/net'), { a: 'stamped' })
+    const directory = await writeFileTree(join(top, 'aws/net'), { a: 'stamped' })
     const { errors, warnings } = await check(directory)
     expect([errors, warnings.some((text) => /git tag.*: a, b\./.test(text))]).toEqual([[], isOwn])
     const strict = await check(directory, { strict: true, include: ['a'] })
@@ -296,7 +297,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
   test("only warns if a subdirectory differs from the repository's tag, and prefers the module's own tag", async () => {
     const top = await checkout({ 'net/main.tf': TF })
     git(top, 'tag', 'v1.0.0')
-    git(await write(top, { 'net/main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
+    git(await writeFileTree(top, { 'net/main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
     expect(await check(join(top, 'net'))).toMatchObject({ errors: [], warnings: [expect.stringContaining('v1.0.0')] })
     git(top, 'tag', 'net/v1.0.0')
     expect((await check(join(top, 'net'))).warnings).toEqual([])
@@ -309,7 +310,7 @@ describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', ()
   test('includes git submodules, and warns about uncommitted changes', async () => {
     const directory = await checkout({ 'main.tf': TF, 'old.tf': TF })
     git(directory, 'submodule', 'add', await checkout({ 'main.tf': TF }), 'lib')
-    await write(directory, { 'lib/notes.txt': '', 'lib/main.tf': `${TF}\n` })
+    await writeFileTree(directory, { 'lib/notes.txt': '', 'lib/main.tf': `${TF}\n` })
     await rm(join(directory, 'old.tf'))
     expect(await previewModule(directory)).toMatchObject({
       files: ['.gitmodules', 'lib/main.tf', 'main.tf'],
@@ -356,7 +357,7 @@ describe('publishing a module', () => {
     [script, 'cd $(dirname $0); mkdir -p build; cp a build/', 'build/a', false],
     ['variable "a" { default = "./kubeconfig" }', '', 'kubeconfig', false],
   ])('decides whether %j with the script %j may use the ignored file %s: %s', async (main, run, path, isUsed) => {
-    const directory = await directoryWith({
+    const directory = await tempDirectoryWithFiles({
       'main.tf': main,
       'a/main.tf': TF,
       'scripts/run': run,
@@ -364,11 +365,11 @@ describe('publishing a module', () => {
       [path]: '',
     })
     expect((await check(directory)).errors).toEqual(isUsed ? [expect.stringContaining(`may use ${path}`)] : [])
-    expect((await check(await write(directory, { '.terraformignore': path }))).errors).toEqual([])
+    expect((await check(await writeFileTree(directory, { '.terraformignore': path }))).errors).toEqual([])
   })
 
   test('leaves out ignored files, including symlinks that would otherwise be rejected', async () => {
-    const directory = await directoryWith({
+    const directory = await tempDirectoryWithFiles({
       'main.tf': TF,
       '.gitignore': '*.pem\r\n',
       '.terraformignore': '\ufefftest/\r\n',
@@ -385,7 +386,7 @@ describe('publishing a module', () => {
     expect((await previewModule(directory)).stderr).toContain('"leak": the target of the link is not in the module')
   })
 
-  test.each<[Files, string[], string]>([
+  test.each<[FileContentsByPath, string[], string]>([
     [{ 'a/b/main.tf': TF, 'a/b/.env': '' }, ['main.tf'], 'top directory a/b/ is removed'],
     [
       { 'a/aws/x/main.tf': TF, 'a/aws/y/main.tf': TF },
@@ -395,11 +396,11 @@ describe('publishing a module', () => {
     [{ './main.tf': TF, './.terraformignore': '.*\ntest', './test/key': '' }, ['main.tf'], 'test/ (.terraformignore)'],
     [{ 'main.tf': TF, '.gitignore': 'out', out: '' }, ['.gitignore', 'main.tf', 'out'], 'lists (see --exclude): out.'],
   ])('unpacks the archive %j into the files %j', async (content, files, text) => {
-    const archive = join(await directoryWith({ 'a.zip': zipOf(content) }), 'a.zip')
+    const archive = join(await tempDirectoryWithFiles({ 'a.zip': buildExecutableZip(content) }), 'a.zip')
     expect(await previewModule(archive)).toMatchObject({ files, stderr: expect.stringContaining(text) })
   })
 
-  test.each<[Files, string]>([
+  test.each<[FileContentsByPath, string]>([
     [{ 'main.tf': `${TF}<<<<<<< HEAD\n` }, 'main.tf:2 is not valid'],
     [{ 'main.tf': TF, 'main.tofu': 'output "a" {' }, 'main.tofu:1 is not valid'],
     [{ 'main.tf': TF, 'modules/a/main.tf.json': '{' }, 'modules/a/main.tf.json:1 is not valid'],
@@ -424,14 +425,14 @@ describe('publishing a module', () => {
       'may use a/b.json, which is left out',
     ],
   ])('rejects the broken module %j unless --force is given', async (files, reason) => {
-    const directory = await directoryWith(files)
+    const directory = await tempDirectoryWithFiles(files)
     const stderr = expect.stringContaining(reason)
     expect(await previewModule(directory)).toMatchObject({ code: 2, stderr })
     expect(await previewModule(directory, '--force')).toMatchObject({ code: 0, stderr })
   })
 
   test('allows broken examples, and references to files that the module creates', async () => {
-    const directory = await directoryWith({
+    const directory = await tempDirectoryWithFiles({
       'main.tf': `${using('a.zip')}data "archive_file" "a" { output_path = "\${path.module}/a.zip" }`,
       'b.tf': `resource "local_file" "b" { filename = "\${path.module}/../out/\${var.name}.sh" }`,
       'c.tf': `locals { c = "mkdir \${path.module}/../out && sh \${path.module}/../out/b.sh" }`,
@@ -445,7 +446,7 @@ describe('publishing a module', () => {
   test('keeps configuration files that have ".tfstate" in their names', async () => {
     const kept = ['a.tfstate-bucket.tf', 'a.tfstate.tf', 'a.tfstate.tftpl', 'a.tfstate.tofu.json']
     const files = Object.fromEntries(kept.map((name) => [name, name.endsWith('.tf') ? 'locals {}' : '{}']))
-    const directory = await directoryWith({ ...files, 'a.tfstate.json': '', 'a.tfstate-old': '' })
+    const directory = await tempDirectoryWithFiles({ ...files, 'a.tfstate.json': '', 'a.tfstate-old': '' })
     expect((await previewModule(directory)).files).toEqual(kept)
   })
 
@@ -458,8 +459,8 @@ describe('publishing a module', () => {
     }).listen(0, '127.0.0.1')
     await once(older, 'listening')
     const server = ['--server', `http://127.0.0.1:${(older.address() as AddressInfo).port}`, '--token', 'a']
-    const directory = await directoryWith({ 'a.tfstate.tf': TF })
-    const { stderr } = await runCommand(['publish', directory, NETWORK, '1.0.0', ...server])
+    const directory = await tempDirectoryWithFiles({ 'a.tfstate.tf': TF })
+    const { stderr } = await runCommand(['publish', directory, IN_HOUSE_MODULE, '1.0.0', ...server])
     expect(stderr).toContain('would leave out a.tfstate.tf')
   })
 
@@ -468,24 +469,26 @@ describe('publishing a module', () => {
     ['3f2a9c1e', 2],
     ['20261227', 0],
   ])('rejects a version that looks like a commit ID: %s exits with %i', async (version, code) => {
-    expect((await preview([await directoryWith({ 'main.tf': TF }), NETWORK, version])).code).toBe(code)
+    expect((await preview([await tempDirectoryWithFiles({ 'main.tf': TF }), IN_HOUSE_MODULE, version])).code).toBe(code)
   })
 
   test('warns if the module reads a file that does not exist', async () => {
-    const { code, stderr } = await previewModule(await directoryWith({ 'main.tf': using('build/lambda.zip') }))
+    const { code, stderr } = await previewModule(await tempDirectoryWithFiles({ 'main.tf': using('build/lambda.zip') }))
     expect([code, stderr]).toEqual([0, expect.stringContaining('main.tf:1 uses build/lambda.zip, which does not')])
   })
 
   test('suggests the right version if given a git tag that contains a slash', async () => {
-    expect((await preview(['.', NETWORK, 'network/v1.2.0'])).stderr).toContain('pass only the end of the tag, v1.2.0')
+    expect((await preview(['.', IN_HOUSE_MODULE, 'network/v1.2.0'])).stderr).toContain(
+      'pass only the end of the tag, v1.2.0',
+    )
   })
 })
 
 describe('publishing a provider', async () => {
   const name = (end: string) => `terraform-provider-tool_1.0.0_${end}`
-  const zips = await release('1.0.0', { platforms: ['linux_amd64'] })
+  const zips = await buildReleaseFiles('1.0.0', { platforms: ['linux_amd64'] })
 
-  test.each<[Files, string]>([
+  test.each<[FileContentsByPath, string]>([
     [{ [name('darwin_arm64.tar.gz')]: '' }, 'darwin_arm64 would have no package'],
     [{ 'tool_Darwin_x86_64.tar.gz': '' }, 'darwin_amd64 would have no package'],
     [{ [`mac/${name('darwin_arm64.zip')}`]: '' }, 'darwin_arm64 would have no package'],
@@ -506,10 +509,10 @@ describe('publishing a provider', async () => {
   })
 
   test('includes the registry manifest if it is next to dist/ or passed as an argument', async () => {
-    const top = await directoryWith({ 'terraform-registry-manifest.json': '{}' })
-    const named = [await directoryWith(zips), join(top, 'terraform-registry-manifest.json')]
-    for (const paths of [[await write(join(top, 'dist'), zips)], named]) {
-      expect((await preview([...paths, TOOL])).files).toContain(name('manifest.json'))
+    const top = await tempDirectoryWithFiles({ 'terraform-registry-manifest.json': '{}' })
+    const named = [await tempDirectoryWithFiles(zips), join(top, 'terraform-registry-manifest.json')]
+    for (const paths of [[await writeFileTree(join(top, 'dist'), zips)], named]) {
+      expect((await preview([...paths, IN_HOUSE_PROVIDER])).files).toContain(name('manifest.json'))
     }
   })
 })

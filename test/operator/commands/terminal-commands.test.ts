@@ -2,49 +2,53 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PurgeResult } from '../../../src/admin-api/changes.ts'
 import { Job, JobWithItems } from '../../../src/admin-api/jobs.ts'
-import { PackagePage } from '../../../src/admin-api/stock.ts'
-import { WarmStarted } from '../../../src/admin-api/warm.ts'
-import { AdminStandIn } from '../admin-stand-in.ts'
-import { runOnTerminal, terminalAvailable } from '../pseudo-terminal.ts'
-import { badItem, cachedPackage, finishedJob, job } from '../samples.ts'
+import { CachedPackagePage } from '../../../src/admin-api/stock.ts'
+import { WarmStartedResponse } from '../../../src/admin-api/warm.ts'
+import { StubAdminServer } from '../admin-stand-in.ts'
+import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../pseudo-terminal.ts'
+import { sampleFailedJobItem, sampleFinishedJob, samplePackage, sampleRunningJob } from '../samples.ts'
 
-let api: AdminStandIn
+let api: StubAdminServer
 let cancelled: PromiseWithResolvers<void>
 
 beforeEach(async () => {
-  api = await AdminStandIn.start()
+  api = await StubAdminServer.start()
   cancelled = Promise.withResolvers()
 })
 afterEach(() => api[Symbol.asyncDispose]())
 
 /** Stubs a job that advances by a megabyte every 100 ms, until it finishes or is canceled. */
 function stubLongJob({ steps = 1000 }: { steps?: number } = {}): void {
-  api.respondWith('POST warm', WarmStarted, job(), 202)
+  api.respondWith('POST warm', WarmStartedResponse, sampleRunningJob(), 202)
   api.route('GET jobs/job-1/events', async function* () {
     for (let step = 1; step <= steps; step++) {
       const progress = { done: step, total: steps, bytes: 1_000_000 * step, totalBytes: 1_000_000 * steps }
-      yield { event: 'job' as const, data: job({ progress }) }
-      if (step === 3) yield { event: 'item' as const, data: badItem() }
+      yield { event: 'job' as const, data: sampleRunningJob({ progress }) }
+      if (step === 3) yield { event: 'item' as const, data: sampleFailedJobItem() }
       if ((await Promise.race([cancelled.promise.then(() => 'cancelled'), sleep(100)])) === 'cancelled') {
-        yield { event: 'job' as const, data: finishedJob({ done: 3 }, { state: 'cancelled' }) }
+        yield { event: 'job' as const, data: sampleFinishedJob({ done: 3 }, { state: 'cancelled' }) }
         return
       }
     }
-    yield { event: 'job' as const, data: finishedJob({ done: steps - 1, refused: 1 }) }
+    yield { event: 'job' as const, data: sampleFinishedJob({ done: steps - 1, refused: 1 }) }
   })
-  api.respondWith('GET jobs/job-1', JobWithItems, { ...finishedJob({ refused: 1 }), items: [badItem()], next: null })
+  api.respondWith('GET jobs/job-1', JobWithItems, {
+    ...sampleFinishedJob({ refused: 1 }),
+    items: [sampleFailedJobItem()],
+    next: null,
+  })
   api.route('DELETE jobs/job-1', () => {
     cancelled.resolve()
-    return { body: Job.parse(job()) }
+    return { body: Job.parse(sampleRunningJob()) }
   })
 }
 
 const methods = () => api.requests.map(({ method, path }) => `${method} ${path}`)
 
-describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
+describe.skipIf(!isPseudoTerminalAvailable())('commands on a terminal', () => {
   test('a job shows progress bars with rate and time left, and prints failures above them', async () => {
     stubLongJob({ steps: 20 })
-    await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
+    await using run = runInPseudoTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[=+-+\] \d+ of 20/)
     await run.waitFor(/bytes \[=+-+\] [\d.]+ MB of 20 MB, [\d.]+ MB\/s, \d+ s left/)
     expect(await run.exitCode).toBe(1)
@@ -58,7 +62,7 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
 
   test('Ctrl-C cancels the job and waits for it to end', async () => {
     stubLongJob()
-    await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
+    await using run = runInPseudoTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[/)
     run.type('\u0003')
     expect(await run.exitCode).toBe(130)
@@ -70,8 +74,8 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
   test('a second Ctrl-C stops waiting for a job that is slow to cancel', async () => {
     stubLongJob()
     // The cancellation is accepted, but the job keeps running.
-    api.respondWith('DELETE jobs/job-1', Job, job())
-    await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
+    api.respondWith('DELETE jobs/job-1', Job, sampleRunningJob())
+    await using run = runInPseudoTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[/)
     run.type('\u0003')
     await run.waitFor(/cancelling job/)
@@ -85,7 +89,7 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
 
   test('Ctrl-C in "jobs watch" does not cancel the job', async () => {
     stubLongJob()
-    await using run = runOnTerminal(['jobs', 'watch', 'job-1', ...api.options])
+    await using run = runInPseudoTerminal(['jobs', 'watch', 'job-1', ...api.options])
     await run.waitFor(/items \[/)
     run.type('\u0003')
     expect(await run.exitCode).toBe(130)
@@ -93,15 +97,15 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
   })
 
   test('table headers and errors are styled, unless NO_COLOR is set', async () => {
-    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
     for (const [env, bold, red] of [
       [{}, '\u001b[1m', '\u001b[31m'],
       [{ NO_COLOR: '1' }, '', ''],
     ] as const) {
-      await using list = runOnTerminal(['list', ...api.options], env)
+      await using list = runInPseudoTerminal(['list', ...api.options], env)
       expect(await list.exitCode).toBe(0)
       expect(list.screen.startsWith(`${bold}PROVIDER `)).toBe(true)
-      await using wrong = runOnTerminal(['show', 'no-address', ...api.options], env)
+      await using wrong = runInPseudoTerminal(['show', 'no-address', ...api.options], env)
       expect(await wrong.exitCode).toBe(2)
       expect(wrong.screen.startsWith(`${red}terramirror:`)).toBe(true)
     }
@@ -118,9 +122,9 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
     ['\u0004', 1, false],
     ['\u0003', 1, false],
   ])('typing %j at the purge confirmation prompt exits with %d', async (keys, code, isRemoved) => {
-    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
     api.respondWith(route, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
-    await using run = runOnTerminal([...purge, ...api.options])
+    await using run = runInPseudoTerminal([...purge, ...api.options])
     await run.waitFor(
       /Remove 1 item of registry\.terraform\.io\/hashicorp\/aws 5\.100\.0 linux_amd64, 123 MB\? \[y\/N\] /,
     )

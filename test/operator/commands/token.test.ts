@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { createSections } from '../../../src/config/schema.ts'
+import { createConfigSectionsSchema } from '../../../src/config/schema.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
@@ -18,7 +18,7 @@ test('"token" prints a new client token each time, with its configuration entry'
   expect(token).toMatch(/^tmr_[\w-]{43}$/)
   const ci = { sha256: hash('sha256', token), policy: '007', expires: '2999-06-30', inPath: true }
   expect(settings).toEqual({ auth: { tokens: { ci } } })
-  expect(createSections('/').safeParse(settings).error).toBeUndefined()
+  expect(createConfigSectionsSchema('/').safeParse(settings).error).toBeUndefined()
   expect((await createToken('ci')).token).not.toBe(token)
 })
 
@@ -49,7 +49,7 @@ test('an operator token works with its role until it expires', async () => {
 
 test('two operators cannot share a token', async () => {
   const { bob } = (await createToken('bob', '--role', 'read')).settings.admin.tokens
-  const { error } = createSections('/').safeParse({ admin: { tokens: { bob, alice: bob } } })
+  const { error } = createConfigSectionsSchema('/').safeParse({ admin: { tokens: { bob, alice: bob } } })
   expect(error?.message).toContain('the same token as bob')
 })
 

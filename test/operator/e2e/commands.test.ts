@@ -5,19 +5,19 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { freePort } from '../../fixtures/free-port.ts'
-import { PROCESS_ENV, type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { MIRROR_PROCESS_ENV, type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { createModuleWorkspace } from '../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { publishSampleModules } from '../../fixtures/origin/sample-modules.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { PROGRAM } from '../../programs.ts'
-import { runOnTerminal, terminalAvailable } from '../pseudo-terminal.ts'
+import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../pseudo-terminal.ts'
 
 /** Runs the commands against a real mirror. They find its socket and token through its configuration alone. */
 
-const WIDGET = `${HOST}/acme/widget`
+const WIDGET = `${REGISTRY_HOST}/acme/widget`
 const ITEM = `${WIDGET} 1.1.0 ${CURRENT_PLATFORM}`
 
 let opened: AsyncDisposableStack
@@ -42,7 +42,7 @@ afterAll(() => opened.disposeAsync())
 
 function startSocketMirror(): Promise<SpawnedMirror> {
   const admin = { listen: { socket: './admin.sock' } }
-  return spawnMirror({ origin, config: { admin, origins: { [HOST]: { allowPrivateAddresses: true } } } })
+  return spawnMirror({ origin, config: { admin, origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } } } })
 }
 
 const configArgs = (of = mirror) => ['--config', join(of.directory, 'config.yaml')]
@@ -52,7 +52,7 @@ const json = async (...args: string[]) => JSON.parse((await run(...args, '--json
 /** Runs the program as a process of its own, without a terminal. */
 async function runProcess(...args: string[]): Promise<{ code: number; stdout: string; stderr: string }> {
   const [program, ...first] = PROGRAM
-  const child = spawn(program, [...first, ...args], { env: PROCESS_ENV, stdio: ['ignore', 'pipe', 'pipe'] })
+  const child = spawn(program, [...first, ...args], { env: MIRROR_PROCESS_ENV, stdio: ['ignore', 'pipe', 'pipe'] })
   const [stdout, stderr, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
   return { code: Number(code), stdout, stderr }
 }
@@ -68,7 +68,7 @@ describe('item names', () => {
   })
 
   test('verify, purge and export fail with a message if the named item is not cached', async () => {
-    for (const name of ['acme/typo', `${HOST}/acme/typo`]) {
+    for (const name of ['acme/typo', `${REGISTRY_HOST}/acme/typo`]) {
       for (const args of [['verify'], ['purge', '--yes'], ['export', join(mirror.directory, 'none.tar')]]) {
         const { code, stderr } = await runProcess(...args, name, ...configArgs())
         expect([code, stderr], args[0]).toEqual([1, expect.stringMatching(/nothing .*cached/)])
@@ -92,17 +92,17 @@ describe('warm', () => {
   })
 
   test('warm exits with 1 for an unpublished provider, and with 2 for invalid input', async () => {
-    const absent = await run('warm', `${WIDGET}@1.1.0`, `${HOST}/acme/nothing`, '--platform', CURRENT_PLATFORM)
+    const absent = await run('warm', `${WIDGET}@1.1.0`, `${REGISTRY_HOST}/acme/nothing`, '--platform', CURRENT_PLATFORM)
     expect(absent.code).toBe(1)
     expect(absent.stdout).toMatch(/acme\/nothing.*not published/)
     expect((await run('warm', `${WIDGET}@1.x`)).code).toBe(2)
     expect((await run('warm', '--lock-file', '/etc/hosts')).code).toBe(2)
   })
 
-  test.skipIf(!terminalAvailable())('warm shows progress bars on a terminal', async () => {
+  test.skipIf(!isPseudoTerminalAvailable())('warm shows progress bars on a terminal', async () => {
     using _fault = origin.fault({ kind: 'archive', provider: 'acme/gadget' }, { delayMs: 1500 })
-    const args = ['warm', `${HOST}/acme/gadget`, '--platform', 'linux_amd64', '--platform', 'linux_arm64']
-    await using terminal = runOnTerminal([...args, ...configArgs()])
+    const args = ['warm', `${REGISTRY_HOST}/acme/gadget`, '--platform', 'linux_amd64', '--platform', 'linux_arm64']
+    await using terminal = runInPseudoTerminal([...args, ...configArgs()])
     await terminal.waitFor(/items \[-+\] 0 of 2/)
     expect(await terminal.exitCode, terminal.screen).toBe(0)
     expect(terminal.screen).toMatch(/warm done in .*: 2 fetched; /)
@@ -129,11 +129,11 @@ test.skipIf(terraformAvailable() === undefined)(
   'terraform init works without the origin after its directory was warmed',
   async () => {
     await using other = await startSocketMirror()
-    const net = { source: `${HOST}/acme/net/aws`, version: '~> 1.0' }
+    const net = { source: `${REGISTRY_HOST}/acme/net/aws`, version: '~> 1.0' }
     await using workspace = await createModuleWorkspace(other, { net, beside: { source: '../modules/beside' } })
     const beside = join(workspace.dir, '..', 'modules', 'beside')
     await mkdir(beside, { recursive: true })
-    const requirements = `gadget = {\n source = "${HOST}/acme/gadget"\n version = ">= 2.0"\n }`
+    const requirements = `gadget = {\n source = "${REGISTRY_HOST}/acme/gadget"\n version = ">= 2.0"\n }`
     await writeFile(
       join(beside, 'main.tf'),
       `terraform {\n required_providers {\n ${requirements}\n }\n}\noutput "name" {\n value = "beside"\n}\n`,
@@ -156,7 +156,7 @@ test.skipIf(terraformAvailable() === undefined)(
       const init = await workspace.run(['init'])
       expect(init.code, init.output).toBe(0)
       expect(await workspace.installed()).toEqual([
-        `${HOST}/acme/gadget/3.0.0/${CURRENT_PLATFORM}`,
+        `${REGISTRY_HOST}/acme/gadget/3.0.0/${CURRENT_PLATFORM}`,
         `${WIDGET}/1.1.0/${CURRENT_PLATFORM}`,
       ])
     } finally {
@@ -169,9 +169,16 @@ test.skipIf(terraformAvailable() === undefined)(
 
 describe('commands on cached items', () => {
   test('list, show, explain, stats and origins report on the cached items', async () => {
-    await run('warm', `${WIDGET}@1.1.0`, '--module', `${HOST}/acme/net/aws@1.0.0`, '--platform', CURRENT_PLATFORM)
+    await run(
+      'warm',
+      `${WIDGET}@1.1.0`,
+      '--module',
+      `${REGISTRY_HOST}/acme/net/aws@1.0.0`,
+      '--platform',
+      CURRENT_PLATFORM,
+    )
     expect((await run('list', 'widget')).stdout).toMatch(new RegExp(`^${WIDGET} +1\\.1\\.0 +${CURRENT_PLATFORM} `, 'm'))
-    expect((await run('list', '--modules')).stdout).toContain(`${HOST}/acme/net/aws`)
+    expect((await run('list', '--modules')).stdout).toContain(`${REGISTRY_HOST}/acme/net/aws`)
     const shown = await run('show', 'acme/widget', '1.1.0')
     expect(shown.stdout).toMatch(new RegExp(`^item +${ITEM}$`, 'm'))
     expect(shown.stdout).toMatch(/^authenticated +by checksums signed with key [0-9A-F]{16}, /m)
@@ -179,7 +186,7 @@ describe('commands on cached items', () => {
     const explained = await run('explain', WIDGET, '1.1.0')
     expect([explained.code, explained.stdout]).toEqual([0, expect.stringMatching(/^ok {2}/m)])
     expect((await json('stats')).packages.count).toBeGreaterThan(0)
-    expect((await run('origins')).stdout).toMatch(new RegExp(`^${HOST} +healthy `, 'm'))
+    expect((await run('origins')).stdout).toMatch(new RegExp(`^${REGISTRY_HOST} +healthy `, 'm'))
   })
 
   test('verify, refresh, pin and purge work on cached items', async () => {

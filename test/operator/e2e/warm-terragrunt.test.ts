@@ -3,15 +3,15 @@ import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import { expect, test } from 'vitest'
 import { findPrograms } from '../../clients.ts'
-import { operate } from '../../fixtures/git-stage.ts'
+import { runAdminCommand } from '../../fixtures/git-stage.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
 import { bufferBody } from '../../fixtures/origin/reply.ts'
 import { publishSampleModules } from '../../fixtures/origin/sample-modules.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
 
 const [terragrunt] = findPrograms('terragrunt')
 const missing = !hasPrograms('terragrunt') || terraformAvailable() === undefined
@@ -24,18 +24,18 @@ test.skipIf(missing)(
     await using opened = new AsyncDisposableStack()
     const origin = opened.use(await startOrigin())
     await publishSampleModules(origin, opened)
-    const config = { defaultOrigin: HOST, admin: { listen: { port: 0 } } }
-    const { path } = opened.use(await makeTempFolder())
+    const config = { defaultOrigin: REGISTRY_HOST, admin: { listen: { port: 0 } } }
+    const { path } = opened.use(await createTempDirectory())
     const file = join(path, 'mirror.tar')
     await writeFile(join(path, 'terragrunt.hcl'), unit(''))
     const outside = opened.use(await startMirror({ origin, config }))
-    expect(await operate(outside, 'warm', path, '--strict')).toMatchObject({
+    expect(await runAdminCommand(outside, 'warm', path, '--strict')).toMatchObject({
       code: 0,
       stdout: expect.stringContaining('not covered: nothing'),
     })
-    await operate(outside, 'export', file)
+    await runAdminCommand(outside, 'export', file)
     const sealed = opened.use(await startMirror({ origin, config: { ...config, mode: 'sealed' } }))
-    expect((await operate(sealed, 'import', file)).code).toBe(0)
+    expect((await runAdminCommand(sealed, 'import', file)).code).toBe(0)
 
     const { host } = new URL(sealed.url)
     const runner = [
@@ -65,13 +65,13 @@ test('warm --for tofu also fetches a tfr:/// module from the OpenTofu registry, 
     origin.page(host, '/net.zip', { status: 200, headers: {}, body })
     origin.publishModule({ module: `${host}/acme/net/aws`, version: '1.0.0', location: `https://${host}/net.zip` })
   }
-  await using tempDir = await makeTempFolder()
+  await using tempDir = await createTempDirectory()
   await writeFile(join(tempDir.path, 'terragrunt.hcl'), unit(''))
   for (const host of [terraform, tofu]) {
     publish(host)
     await using mirror = await startMirror({ origin })
-    expect(await operate(mirror, 'warm', tempDir.path, '--strict', '--for', 'tofu')).toMatchObject({ code: 0 })
-    const { stdout } = await operate(mirror, 'list', '--modules')
+    expect(await runAdminCommand(mirror, 'warm', tempDir.path, '--strict', '--for', 'tofu')).toMatchObject({ code: 0 })
+    const { stdout } = await runAdminCommand(mirror, 'list', '--modules')
     expect([terraform, tofu].map((each) => stdout.includes(`${each}/acme/net/aws`))).toEqual([true, host === tofu])
   }
 })

@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { JobEvent } from '../../../src/admin-api/jobs.ts'
 import { AdminClient } from '../../../src/operator/api/client.ts'
-import { parseEndpoint } from '../../../src/operator/api/endpoint.ts'
-import { followJob } from '../../../src/operator/job/follow.ts'
-import { problem, TOKEN } from '../admin-routes.ts'
+import { parseAdminEndpoint } from '../../../src/operator/api/endpoint.ts'
+import { streamJobEvents } from '../../../src/operator/job/follow.ts'
+import { adminErrorBody, STUB_ADMIN_TOKEN } from '../admin-routes.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
-import { badItem, finishedJob, job } from '../samples.ts'
+import { sampleFailedJobItem, sampleFinishedJob, sampleRunningJob } from '../samples.ts'
 
 let api: MockedAdminApi
 let client: AdminClient
@@ -14,8 +14,8 @@ const lost: string[] = []
 beforeEach(() => {
   api = new MockedAdminApi()
   client = new AdminClient({
-    endpoint: parseEndpoint(api.url),
-    token: { getToken: async () => TOKEN, source: 'the test' },
+    endpoint: parseAdminEndpoint(api.url),
+    token: { getToken: async () => STUB_ADMIN_TOKEN, source: 'the test' },
     trust: { options: {}, trusted: '' },
     version: '0.0.0-test',
   })
@@ -23,9 +23,9 @@ beforeEach(() => {
 })
 afterEach(() => api[Symbol.dispose]())
 
-const running: JobEvent = { event: 'job', data: job() }
-const item: JobEvent = { event: 'item', data: badItem() }
-const done: JobEvent = { event: 'job', data: finishedJob({ done: 2 }) }
+const running: JobEvent = { event: 'job', data: sampleRunningJob() }
+const item: JobEvent = { event: 'item', data: sampleFailedJobItem() }
+const done: JobEvent = { event: 'job', data: sampleFinishedJob({ done: 2 }) }
 
 async function follow(
   options: { signal?: AbortSignal; giveUpMs?: number; isStarted?: boolean } = {},
@@ -33,7 +33,7 @@ async function follow(
   const { signal = new AbortController().signal } = options
   const events: JobEvent[] = []
   const onLost = (reason: string) => lost.push(reason)
-  for await (const event of followJob(client, 'job-1', { ...options, signal, onLost })) events.push(event)
+  for await (const event of streamJobEvents(client, 'job-1', { ...options, signal, onLost })) events.push(event)
   return events
 }
 
@@ -65,7 +65,7 @@ describe('streamJobEvents', () => {
     api.route('GET jobs/job-1/events', () => {
       rejections += 1
       if (rejections === 1) return { status: 502, body: '<html>Bad Gateway</html>' }
-      if (rejections < 3) return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
+      if (rejections < 3) return { status: 503, body: adminErrorBody('SHUTTING_DOWN', 'the mirror is stopping') }
       return (async function* () {
         yield done
       })()
@@ -87,7 +87,7 @@ describe('streamJobEvents', () => {
     api.route('GET jobs/job-1/events', () => {
       if (streams === 1 && rejections < 2) {
         rejections += 1
-        return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
+        return { status: 503, body: adminErrorBody('SHUTTING_DOWN', 'the mirror is stopping') }
       }
       return stream()
     })
@@ -99,7 +99,7 @@ describe('streamJobEvents', () => {
     let streams = 0
     api.route('GET jobs/job-1/events', () => {
       streams += 1
-      if (streams > 1) return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
+      if (streams > 1) return { status: 503, body: adminErrorBody('SHUTTING_DOWN', 'the mirror is stopping') }
       return (async function* () {
         yield running
       })()
@@ -114,7 +114,7 @@ describe('streamJobEvents', () => {
     ['an unknown job', 404, 'ITEM_NOT_FOUND'],
     ['a mirror that is stopping at the first connection', 503, 'SHUTTING_DOWN'],
   ])('fails without a retry for %s', async (_name, status, code) => {
-    api.route('GET jobs/job-1/events', () => ({ status, body: problem(code, 'no') }))
+    api.route('GET jobs/job-1/events', () => ({ status, body: adminErrorBody(code, 'no') }))
     await expect(follow()).rejects.toThrow(code)
     expect(api.requests).toHaveLength(1)
   })
@@ -123,7 +123,7 @@ describe('streamJobEvents', () => {
     let streams = 0
     api.route('GET jobs/job-1/events', () => {
       streams += 1
-      if (streams > 1) return { status: 404, body: problem('ITEM_NOT_FOUND', 'no such job') }
+      if (streams > 1) return { status: 404, body: adminErrorBody('ITEM_NOT_FOUND', 'no such job') }
       return (async function* () {
         yield running
       })()

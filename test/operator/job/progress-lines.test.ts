@@ -1,18 +1,20 @@
 import { expect, test } from 'vitest'
-import { ProgressLines } from '../../../src/operator/job/progress-lines.ts'
-import { badItem, job } from '../samples.ts'
+import { JobProgressLines } from '../../../src/operator/job/progress-lines.ts'
+import { sampleFailedJobItem, sampleRunningJob } from '../samples.ts'
 
 /** Simulates a job of this many seconds, with ten updates per second. */
-function show(seconds: number): { lines: string[]; display: ProgressLines } {
+function show(seconds: number): { lines: string[]; display: JobProgressLines } {
   let now = 0
   const lines: string[] = []
-  const display = new ProgressLines(
+  const display = new JobProgressLines(
     () => now,
     (line) => lines.push(line),
   )
   const totalBytes = 1_000_000 * seconds
   for (now = 0; now <= 1000 * seconds; now += 100) {
-    display.update(job({ progress: { done: Math.floor(now / 1000), total: seconds, bytes: 1000 * now, totalBytes } }))
+    display.update(
+      sampleRunningJob({ progress: { done: Math.floor(now / 1000), total: seconds, bytes: 1000 * now, totalBytes } }),
+    )
   }
   return { lines, display }
 }
@@ -31,11 +33,11 @@ test('a progress line shows items, bytes, rate and time left', () => {
 
 test('each failed or repaired item is printed immediately and only once, with its reason', () => {
   const { lines, display } = show(0)
-  display.reportItem(badItem())
-  display.reportItem(badItem())
-  display.reportItem(badItem({ item: 'x', outcome: null }))
-  display.reportItem(badItem({ item: 'x', outcome: 'held' }))
-  const { reason: _, ...succeeded } = badItem({ item: 'y', outcome: 'done' })
+  display.reportItem(sampleFailedJobItem())
+  display.reportItem(sampleFailedJobItem())
+  display.reportItem(sampleFailedJobItem({ item: 'x', outcome: null }))
+  display.reportItem(sampleFailedJobItem({ item: 'x', outcome: 'held' }))
+  const { reason: _, ...succeeded } = sampleFailedJobItem({ item: 'y', outcome: 'done' })
   display.reportItem(succeeded)
   display.reportItem({ item: 'z', outcome: 'done', bytes: 0, reason: 'it was damaged, and was fetched again' })
   expect(lines).toEqual([
@@ -47,22 +49,22 @@ test('each failed or repaired item is printed immediately and only once, with it
 test('a queued job is shown as waiting for other jobs', () => {
   const lines: string[] = []
   let now = 0
-  const display = new ProgressLines(
+  const display = new JobProgressLines(
     () => now,
     (line) => lines.push(line),
   )
   now = 1000
-  display.update(job({ state: 'queued' }))
+  display.update(sampleRunningJob({ state: 'queued' }))
   expect(lines).toEqual(['warm: waiting for other jobs to finish'])
 })
 
 test('an unchanged progress line is repeated only every ten seconds', () => {
   const lines: string[] = []
   let now = 0
-  const display = new ProgressLines(
+  const display = new JobProgressLines(
     () => now,
     (line) => lines.push(line),
   )
-  for (now = 0; now <= 35_000; now += 100) display.update(job())
+  for (now = 0; now <= 35_000; now += 100) display.update(sampleRunningJob())
   expect(lines).toEqual(Array.from({ length: 4 }, () => 'warm: 0 of 2 items, 0 B of 2 MB'))
 })

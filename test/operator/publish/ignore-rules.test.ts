@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { gitignoreMatcher, terraformignoreMatcher } from '../../../src/operator/publish/ignore-rules.ts'
+import { createGitignoreMatcher, createTerraformignoreMatcher } from '../../../src/operator/publish/ignore-rules.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { directoryWith, write } from '../../server/in-house/in-house-fixture.ts'
+import { tempDirectoryWithFiles, writeFileTree } from '../../server/in-house/in-house-fixture.ts'
 
 test.runIf(hasPrograms('git'))('nested .gitignore files match what git ignores', async () => {
   const paths = ['', 'a/', 'a/b/', 'a/b/a/', '[b]/', '[b]/a/'].flatMap((at) => [`${at}x.tf`, `${at}X.log`, `${at}#c`])
-  const cwd = await directoryWith(Object.fromEntries(paths.map((path) => [path, ''])))
+  const cwd = await tempDirectoryWithFiles(Object.fromEntries(paths.map((path) => [path, ''])))
   execFileSync('git', ['init', '-q'], { cwd })
   const name = fc.constantFrom('a', 'b', '*', '**', '*.tf', 'x.*', '?.log', '[ab]', '#c', '\\#c', '\\[b]')
   const rule = fc
@@ -21,10 +21,10 @@ test.runIf(hasPrograms('git'))('nested .gitignore files match what git ignores',
   await fc.assert(
     fc.asyncProperty(text, text, text, async (top, a, b) => {
       const files = Object.entries({ 'a/': a, '': top, '[b]/': b })
-      await write(cwd, Object.fromEntries(files.map(([at, rules]) => [`${at}.gitignore`, rules])))
+      await writeFileTree(cwd, Object.fromEntries(files.map(([at, rules]) => [`${at}.gitignore`, rules])))
       const args = ['ls-files', '--others', '--exclude-per-directory=.gitignore']
       const kept = execFileSync('git', args, { cwd, encoding: 'utf8' }).split('\n')
-      expect(paths.filter(gitignoreMatcher(files))).toEqual(paths.filter((path) => !kept.includes(path)))
+      expect(paths.filter(createGitignoreMatcher(files))).toEqual(paths.filter((path) => !kept.includes(path)))
     }),
   )
 })
@@ -41,15 +41,15 @@ test.each([
   ['  # a\n \n  [ab]?.c++  \r\n\\#d', ['a1.c++', '#d'], ['# a', 'c1.c++']],
   ['e\u0301', ['\u00e9', 'e\u0301'], ['e']],
 ])('the .terraformignore %j excludes %j, but not %j', (text, excluded, kept) => {
-  expect([...excluded, ...kept].filter(terraformignoreMatcher(text))).toEqual(excluded)
+  expect([...excluded, ...kept].filter(createTerraformignoreMatcher(text))).toEqual(excluded)
 })
 
 test('a .terraformignore matches any escaped literal name, and reports the line of an invalid pattern', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'grapheme-ascii', minLength: 1 }), (text) => {
       const name = `${text.replaceAll('/', '')}x`
-      expect(terraformignoreMatcher(name.replaceAll(/\W/g, '\\$&'))(`a/${name}`)).toBe(true)
+      expect(createTerraformignoreMatcher(name.replaceAll(/\W/g, '\\$&'))(`a/${name}`)).toBe(true)
     }),
   )
-  expect(() => terraformignoreMatcher('a\n[z-a]')).toThrow('.terraformignore:2')
+  expect(() => createTerraformignoreMatcher('a\n[z-a]')).toThrow('.terraformignore:2')
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
-import { directoryWith } from '../../server/in-house/in-house-fixture.ts'
+import { prepareModuleUpload } from '../../../src/operator/publish/module-release.ts'
+import { tempDirectoryWithFiles } from '../../server/in-house/in-house-fixture.ts'
 
 type Files = Record<string, string>
 
@@ -10,7 +10,7 @@ async function releaseOf(files: Files, strict = false) {
   const entries = Object.entries(files).map(([path, text]) => [path, path.includes('.tf') ? expand(text) : text])
   await using resources = new AsyncDisposableStack()
   const options = { include: [], exclude: [], name: 'network', version: '1.0.0', strict }
-  return await readModuleRelease([await directoryWith(Object.fromEntries(entries))], options, resources)
+  return await prepareModuleUpload([await tempDirectoryWithFiles(Object.fromEntries(entries))], options, resources)
 }
 
 const errorsOf = async (files: Files, strict = false) => (await releaseOf(files, strict)).errors

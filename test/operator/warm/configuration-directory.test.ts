@@ -1,17 +1,22 @@
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { readConfigurationDirectory } from '../../../src/operator/warm/configuration-directory.ts'
-import { readConfigurations } from '../../../src/server/operations/warm/configuration-tree.ts'
+import { scanDirectoryForWarm } from '../../../src/operator/warm/configuration-directory.ts'
+import { readWarmConfigurations } from '../../../src/server/operations/warm/configuration-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
-import { request } from '../../server/operations/warm/warm-fixture.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
-import { callsOf, type Files, interpolated, problemsOf } from '../../terraform/hcl/read-needs.ts'
+import { buildWarmJobRequest } from '../../server/operations/warm/warm-fixture.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import {
+  expandInterpolationMarkers,
+  formatScanProblems,
+  type HclFilesByPath,
+  listRemoteModuleCalls,
+} from '../../terraform/hcl/read-needs.ts'
 
-let tempDir: Awaited<ReturnType<typeof makeTempFolder>>
+let tempDir: Awaited<ReturnType<typeof createTempDirectory>>
 
 beforeEach(async () => {
-  tempDir = await makeTempFolder()
+  tempDir = await createTempDirectory()
 })
 afterEach(() => tempDir[Symbol.asyncDispose]())
 
@@ -20,8 +25,8 @@ const usageError = (reason: string) =>
   expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) })
 
 /** A text that begins with `-> ` becomes a symbolic link. */
-async function write(files: Files): Promise<void> {
-  for (const [name, text] of Object.entries(interpolated(files))) {
+async function write(files: HclFilesByPath): Promise<void> {
+  for (const [name, text] of Object.entries(expandInterpolationMarkers(files))) {
     const path = join(tempDir.path, name)
     await mkdir(dirname(path), { recursive: true })
     await (text.startsWith('-> ') ? symlink(text.slice(3), path) : writeFile(path, text))
@@ -29,20 +34,24 @@ async function write(files: Files): Promise<void> {
 }
 
 /** What is sent, and what the mirror finds in it. */
-async function read(path = '', options: Partial<Parameters<typeof readConfigurationDirectory>[1]> = {}) {
-  const sent = await readConfigurationDirectory(join(tempDir.path, path), {
+async function read(path = '', options: Partial<Parameters<typeof scanDirectoryForWarm>[1]> = {}) {
+  const sent = await scanDirectoryForWarm(join(tempDir.path, path), {
     recursive: true,
     exclude: [],
     environment: {},
     ...options,
   })
   const known = { locked: [], defaultOrigin: DEFAULT_REGISTRIES.terraform }
-  const trees = await readConfigurations(request({ ...sent, client: 'terraform' }), known, new AbortController().signal)
+  const trees = await readWarmConfigurations(
+    buildWarmJobRequest({ ...sent, client: 'terraform' }),
+    known,
+    new AbortController().signal,
+  )
   return {
     ...sent,
     roots: sent.configurationRoots ?? [''],
-    calls: trees.flatMap(({ reading }) => callsOf(reading.needs)),
-    problems: trees.flatMap(({ reading }) => problemsOf(reading.needs)),
+    calls: trees.flatMap(({ reading }) => listRemoteModuleCalls(reading.needs)),
+    problems: trees.flatMap(({ reading }) => formatScanProblems(reading.needs)),
     skipped: sent.checkout?.notCovered?.map(({ file }) => file).sort() ?? [],
   }
 }
@@ -140,7 +149,7 @@ test('warm sends only the tfvars values that module sources need', async () => {
       '{"net": {"source": "a/$#{b}/c", "key": "hush", "users": [{"key": "hush"}]}, "token": "hush"}',
   })
   const { configuration, calls } = await read('', { environment: { TF_VAR_other: 'd/e/f' } })
-  expect(calls).toEqual(Object.values(interpolated({ first: 'a/#{b}/c', second: 'd/e/f' })))
+  expect(calls).toEqual(Object.values(expandInterpolationMarkers({ first: 'a/#{b}/c', second: 'd/e/f' })))
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
@@ -317,7 +326,7 @@ describe('the variables of a Terragrunt unit', () => {
     'live/terragrunt.hcl': `terraform {\n  source = "../net"\n  ${setting}\n}\n${rest}\n`,
   })
 
-  test.each<[string, Files, string[]]>([
+  test.each<[string, HclFilesByPath, string[]]>([
     ['x.auto.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/default']],
     ['terraform.tfvars', { 'net/terraform.tfvars': 'v = "file"' }, ['a/b/default']],
     ['terraform.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/file']],

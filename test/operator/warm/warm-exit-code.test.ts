@@ -3,12 +3,12 @@ import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { Job } from '../../../src/admin-api/jobs.ts'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { jobExitCode } from '../../../src/operator/job/result.ts'
-import { readWarmRequest } from '../../../src/operator/warm/warm-request.ts'
-import { requireProviders } from '../../client/laptop.ts'
-import { createWarm, warmed } from '../../server/operations/warm/warm-fixture.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
-import type { Files } from '../../terraform/hcl/read-needs.ts'
+import { getJobExitCode } from '../../../src/operator/job/result.ts'
+import { buildWarmRequest } from '../../../src/operator/warm/warm-request.ts'
+import { formatRequiredProviders } from '../../client/laptop.ts'
+import { createWarmFixture, runWarmJob } from '../../server/operations/warm/warm-fixture.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import type { HclFilesByPath } from '../../terraform/hcl/read-needs.ts'
 
 const call = (source: string, more = '') => `module "m" {\n  source = ${source}\n  ${more}\n}\n`
 const unit = (source: string) => `terraform {\n  source = ${source}\n}\n`
@@ -17,7 +17,7 @@ const UNPUBLISHED = call('"registry.example.test/acme/nothing/aws"')
 const LARGE = '#'.repeat(1_000_001)
 
 /** Scripts that warm and then export rely on these exit codes, which are the same as in the second release. */
-test.each<[string, number, Files]>([
+test.each<[string, number, HclFilesByPath]>([
   ['an unknown source', 1, { 'main.tf': UNKNOWN }],
   ['an unknown version', 1, { 'main.tf': call('"a/b/c"', 'version = var.version') }],
   ['an unknown source in a local module', 1, { 'main.tf': call('"./m"'), 'm/main.tf': UNKNOWN }],
@@ -35,7 +35,7 @@ test.each<[string, number, Files]>([
   ['a cycle of module calls', 0, { 'main.tf': call('"./m"'), 'm/main.tf': call('"../"') }],
 ])('warm reports %s, and exits with %i without --strict', async (_, code, files) => {
   const job = await warm(files)
-  expect([jobExitCode(job), job.coverage?.notCoveredCount]).toEqual([code, 1])
+  expect([getJobExitCode(job), job.coverage?.notCoveredCount]).toEqual([code, 1])
 })
 
 const WIDGET = 'registry.example.test/acme/widget'
@@ -43,11 +43,11 @@ const INCLUDE = 'include {\n  path = find_in_parent_folders()\n}\n'
 const lock = (version: string, more = '') => ({
   '.terraform.lock.hcl': `provider "${WIDGET}" {\n  version = "${version}"\n  ${more}\n}\n`,
 })
-const below = (directory: string, files: Files) =>
+const below = (directory: string, files: HclFilesByPath) =>
   Object.fromEntries(Object.entries(files).map(([name, text]) => [join(directory, name), text]))
 const generate = (contents: string) =>
   `generate "v" {\n  path = "v.tf"\n  if_exists = "overwrite"\n  contents = ${contents}\n}\n`
-const VERSIONS = requireProviders({ widget: '1.1.0' })
+const VERSIONS = formatRequiredProviders({ widget: '1.1.0' })
 const PARENT = {
   'terragrunt.hcl': generate(JSON.stringify(VERSIONS)),
   'variables.tf': 'variable "a" {}',
@@ -56,7 +56,7 @@ const PARENT = {
 }
 
 describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (directory) => {
-  test.each<[string, Files]>([
+  test.each<[string, HclFilesByPath]>([
     ['an outdated lock file', lock('1.0.0')],
     ['a locked version that was withdrawn', lock('0.1.0')],
     ['a locked hash of other files', lock('1.1.0', `hashes = ["zh:${'0'.repeat(64)}"]`)],
@@ -70,34 +70,34 @@ describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (direct
     ],
   ])('warm only warns if the parent Terragrunt directory has %s', async (_, files) => {
     const job = await warm(below(directory, { ...PARENT, ...files }))
-    expect([jobExitCode(job), job.coverage?.notCovered]).toEqual([0, []])
+    expect([getJobExitCode(job), job.coverage?.notCovered]).toEqual([0, []])
     expect(job.coverage?.warnings?.length).toBeGreaterThan(0)
   })
 
   test('warm still fails during an origin outage', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }
     parts.providersUpstream.openArchive = () => Promise.reject(new MirrorError('UPSTREAM_UNREACHABLE', 'down', fields))
-    expect(jobExitCode(await warm(below(directory, { ...PARENT, ...lock('1.0.0') }), parts))).toBe(1)
+    expect(getJobExitCode(await warm(below(directory, { ...PARENT, ...lock('1.0.0') }), parts))).toBe(1)
   })
 
   test("warm still fetches the parent directory's locked version, in case init runs there", async () => {
     expect((await warm(below(directory, { ...PARENT, ...lock('1.0.0') }))).outcomes.done).toBe(2)
   })
 
-  test.each<[string, Files]>([
+  test.each<[string, HclFilesByPath]>([
     ['it has resources of its own', { 'main.tf': 'resource "terraform_data" "a" {}' }],
     ['it has outputs for other units', { 'outputs.tf': 'output "a" {\n  value = 1\n}\n' }],
     ['a unit needs the same version', below('app', lock('0.1.0'))],
   ])("warm still fails over the parent directory's withdrawn version if %s", async (_, files) => {
     const job = await warm(below(directory, { ...PARENT, ...lock('0.1.0'), ...files }))
-    expect(jobExitCode(job)).toBe(1)
+    expect(getJobExitCode(job)).toBe(1)
     expect(job.coverage?.notCovered).toContainEqual(expect.objectContaining({ item: `${WIDGET} 0.1.0 linux_amd64` }))
   })
 })
 
-async function warm(files: Files, parts = createWarm()): Promise<Job> {
-  await using tempDir = await makeTempFolder()
+async function warm(files: HclFilesByPath, parts = createWarmFixture()): Promise<Job> {
+  await using tempDir = await createTempDirectory()
   for (const [name, text] of Object.entries(files)) {
     const path = join(tempDir.path, name)
     await mkdir(dirname(path), { recursive: true })
@@ -106,6 +106,6 @@ async function warm(files: Files, parts = createWarm()): Promise<Job> {
   parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': UNKNOWN })
   for (const version of ['1.0.0', '1.1.0']) await parts.providersUpstream.publish('acme/widget', version)
   const lists = { args: [tempDir.path], module: [], lockFile: [], fromFile: [], platform: [] }
-  const request = await readWarmRequest({ ...lists, for: ['terraform'], followModules: true, dryRun: false })
-  return Job.parse((await warmed(parts, request)).job)
+  const request = await buildWarmRequest({ ...lists, for: ['terraform'], followModules: true, dryRun: false })
+  return Job.parse((await runWarmJob(parts, request)).job)
 }

@@ -1,10 +1,10 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { readWarmRequest, type WarmSelection } from '../../../src/operator/warm/warm-request.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { buildWarmRequest, type WarmCommandArguments } from '../../../src/operator/warm/warm-request.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
 
-const defaults: WarmSelection = {
+const defaults: WarmCommandArguments = {
   args: [],
   module: [],
   lockFile: [],
@@ -26,7 +26,7 @@ describe('the arguments of warm', () => {
     ['acme.example:8443/a/b@1.0.0', { source: 'acme.example:8443/a/b', version: '1.0.0' }],
     ['acme.example/a/b@>= 5.0, < 6.0, != 5.5.0', { source: 'acme.example/a/b', version: '>= 5.0, < 6.0, != 5.5.0' }],
   ])('the argument %s is parsed into a source and a version', async (argument, provider) => {
-    const request = await readWarmRequest({ ...defaults, args: [argument], module: [argument] })
+    const request = await buildWarmRequest({ ...defaults, args: [argument], module: [argument] })
     expect(request).toMatchObject({ providers: [provider], modules: [provider], configuration: {} })
   })
 
@@ -39,12 +39,12 @@ describe('the arguments of warm', () => {
     ['hashicorp/aws banana', '"banana" is not a version'],
     ['a/vpc/aws 1.0.0 linux_amd64', 'a/vpc/aws is a module, and modules have no platforms'],
   ])('the warm argument %j is a usage error', async (argument, reason) => {
-    await expect(readWarmRequest({ ...defaults, args: [argument] })).rejects.toThrow(usageError(reason))
+    await expect(buildWarmRequest({ ...defaults, args: [argument] })).rejects.toThrow(usageError(reason))
   })
 
   test('warm accepts address, version and platform as one argument or several', async () => {
     const args = ['acme/widget', '1.1.0', 'hashicorp/aws', 'hashicorp/null 3.2.4 linux_arm64', 'acme/vpc/aws', '~> 5.0']
-    expect(await readWarmRequest({ ...defaults, args })).toMatchObject({
+    expect(await buildWarmRequest({ ...defaults, args })).toMatchObject({
       providers: [
         { source: 'acme/widget', version: '1.1.0' },
         { source: 'hashicorp/aws', version: 'latest' },
@@ -65,20 +65,20 @@ describe('the arguments of warm', () => {
     ['a token in the query', 'https://files.example/net.zip?token=s3cret'],
     ['a token after an @ in the query', 'https://files.example/net.zip?user=me@acme.example&token=s3cret'],
   ])('an invalid --from-file line with %s is reported briefly and without secrets', async (_, line) => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'list')
     await writeFile(file, `${line}\n`)
-    const error = await readWarmRequest({ ...defaults, fromFile: [file] }).catch((thrown) => thrown)
+    const error = await buildWarmRequest({ ...defaults, fromFile: [file] }).catch((thrown) => thrown)
     expect(error).toEqual(usageError(`${file}:1: `))
     expect(error.message).not.toContain('s3cret')
     expect(error.message.length).toBeLessThan(file.length + 300)
   })
 
   test('--from-file reads a list with comments, and reports the number of an invalid line', async () => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'list')
     await writeFile(file, '# all\nhashicorp/aws@~> 5.0  # the big one\r\n\n  module  a/b/c@1.0.0\nhashicorp/null\n')
-    expect(await readWarmRequest({ ...defaults, fromFile: [file] })).toMatchObject({
+    expect(await buildWarmRequest({ ...defaults, fromFile: [file] })).toMatchObject({
       providers: [
         { source: 'hashicorp/aws', version: '~> 5.0' },
         { source: 'hashicorp/null', version: 'latest' },
@@ -86,48 +86,48 @@ describe('the arguments of warm', () => {
       modules: [{ source: 'a/b/c', version: '1.0.0' }],
     })
     await writeFile(file, 'hashicorp/aws\nnull\n')
-    await expect(readWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(
+    await expect(buildWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(
       usageError(`${file}:2: "null": expected`),
     )
     await writeFile(file, '')
-    await expect(readWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(usageError(`no items in ${file}`))
+    await expect(buildWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(usageError(`no items in ${file}`))
   })
 
   test('no items, a missing lock file and an invalid platform are usage errors', async () => {
-    await expect(readWarmRequest(defaults)).rejects.toThrow(usageError('nothing to warm'))
-    await expect(readWarmRequest({ ...defaults, lockFile: ['/nonexistent'] })).rejects.toThrow(
+    await expect(buildWarmRequest(defaults)).rejects.toThrow(usageError('nothing to warm'))
+    await expect(buildWarmRequest({ ...defaults, lockFile: ['/nonexistent'] })).rejects.toThrow(
       usageError('/nonexistent cannot be read (ENOENT)'),
     )
     const args = ['hashicorp/aws']
     for (const platform of [['linux'], ['all', 'linux_amd64'], ['linux/amd64']]) {
-      await expect(readWarmRequest({ ...defaults, args, platform })).rejects.toThrow(usageError('--platform'))
+      await expect(buildWarmRequest({ ...defaults, args, platform })).rejects.toThrow(usageError('--platform'))
     }
   })
 
   test('--for accepts one client or several', async () => {
     const args = ['hashicorp/aws']
-    expect(await readWarmRequest({ ...defaults, args, for: ['tofu', 'tofu'] })).toMatchObject({ client: 'tofu' })
-    expect((await readWarmRequest({ ...defaults, args, for: ['tofu', 'terraform'] })).clients).toEqual([
+    expect(await buildWarmRequest({ ...defaults, args, for: ['tofu', 'tofu'] })).toMatchObject({ client: 'tofu' })
+    expect((await buildWarmRequest({ ...defaults, args, for: ['tofu', 'terraform'] })).clients).toEqual([
       'tofu',
       'terraform',
     ])
   })
 
   test('two directories, --exclude without a directory, and a malformed --env are usage errors', async () => {
-    await expect(readWarmRequest({ ...defaults, args: ['./a', '/b'] })).rejects.toThrow(
+    await expect(buildWarmRequest({ ...defaults, args: ['./a', '/b'] })).rejects.toThrow(
       usageError('one directory at a time'),
     )
-    await expect(readWarmRequest({ ...defaults, args: ['a/b'], exclude: ['x'] })).rejects.toThrow(
+    await expect(buildWarmRequest({ ...defaults, args: ['a/b'], exclude: ['x'] })).rejects.toThrow(
       usageError('need a directory'),
     )
-    await expect(readWarmRequest({ ...defaults, args: ['./'], env: ['X'] })).rejects.toThrow(usageError('NAME=VALUE'))
+    await expect(buildWarmRequest({ ...defaults, args: ['./'], env: ['X'] })).rejects.toThrow(usageError('NAME=VALUE'))
   })
 
   test('--platform values are sent unchanged, except that "all" becomes "*"', async () => {
     const args = ['hashicorp/aws']
     const platform = ['linux_amd64', 'darwin_arm64']
-    expect((await readWarmRequest({ ...defaults, args, platform })).platforms).toEqual(platform)
-    expect((await readWarmRequest({ ...defaults, args, platform: ['all'] })).platforms).toEqual(['*'])
+    expect((await buildWarmRequest({ ...defaults, args, platform })).platforms).toEqual(platform)
+    expect((await buildWarmRequest({ ...defaults, args, platform: ['all'] })).platforms).toEqual(['*'])
   })
 })
 
@@ -137,11 +137,11 @@ describe('input files that are not plain text', () => {
     ['a web page', Buffer.from('<!DOCTYPE html>\n<html></html>'), 'main.tf is a web page (HTML)'],
     ['an archive', Buffer.from([0x1f, 0x8b, 8, 0]), 'main.tf is a gzip archive'],
   ])('warm identifies and rejects %s as a configuration, a lock file or a list', async (_, content, reason) => {
-    await using tempDir = await makeTempFolder()
+    await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'main.tf')
     await writeFile(file, content)
-    await expect(readWarmRequest({ ...defaults, args: [tempDir.path] })).rejects.toThrow(usageError(reason))
-    await expect(readWarmRequest({ ...defaults, lockFile: [file] })).rejects.toThrow(usageError(reason))
-    await expect(readWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(usageError(reason))
+    await expect(buildWarmRequest({ ...defaults, args: [tempDir.path] })).rejects.toThrow(usageError(reason))
+    await expect(buildWarmRequest({ ...defaults, lockFile: [file] })).rejects.toThrow(usageError(reason))
+    await expect(buildWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(usageError(reason))
   })
 })

@@ -3,28 +3,28 @@ import { join } from 'node:path'
 import type { Page } from 'playwright-core'
 import { Agent, fetch } from 'undici'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { type Glewlwyd, PASSWORD, RESOURCE, startGlewlwyd } from '../../fixtures/glewlwyd.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { GLEWLWYD_AUDIENCE, GLEWLWYD_PASSWORD, type GlewlwydServer, startGlewlwyd } from '../../fixtures/glewlwyd.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { useEngine } from '../fleet/fleet.suite.ts'
-import { chromiumAvailable, launchBrowser, openPage } from '../ui/browser.ts'
-import { as, HOST, startTeamsOrigin, twoTeams } from './two-teams.ts'
+import { useFleetS3Server } from '../fleet/fleet.suite.ts'
+import { findChromium, launchBrowser, openBrowserPage } from '../ui/browser.ts'
+import { SHARED_REGISTRY_HOST, startTwoTeamsOrigin, twoTeamsConfig, withTestToken } from './two-teams.ts'
 
 const LINK_KEY = 'planted-key-of-both-mirrors-0123456789'
 const SECRET = 'planted-secret.of_the~web+client'
 
 describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120_000 }, () => {
   const resources = new AsyncDisposableStack()
-  let provider: Glewlwyd
+  let provider: GlewlwydServer
   let origin: TestOrigin
-  let mirror: LocalMirror
+  let mirror: InProcessTestMirror
   /** Shares only the key of its links with the first. */
-  let second: LocalMirror
+  let second: InProcessTestMirror
   const dispatcher = resources.adopt(new Agent({ connect: { rejectUnauthorized: false } }), (agent) => agent.destroy())
-  const openFleet = useEngine('memory')
+  const openFleet = useFleetS3Server('memory')
 
   function configOf({ teams = ['operators', 'red', 'blue'], login = {}, audience = 'terramirror' } = {}) {
     const connection = {
@@ -40,7 +40,7 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
       ...(group === 'operators' ? { admin: { role: 'write' } } : { policy: group }),
     }))
     const browser = { clientId: 'web', clientSecret: SECRET }
-    return twoTeams({
+    return twoTeamsConfig({
       identities,
       linkKey: LINK_KEY,
       login: { identity: 'blue-team', clientId: 'terramirror', scopes: ['openid'], browser, ...login },
@@ -54,8 +54,8 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
 
   beforeAll(async () => {
     provider = resources.use(await startGlewlwyd())
-    origin = resources.use(await startTeamsOrigin(['1.0.0']))
-    mirror = resources.use(await startMirror({ origin, config: twoTeams() }))
+    origin = resources.use(await startTwoTeamsOrigin(['1.0.0']))
+    mirror = resources.use(await startMirror({ origin, config: twoTeamsConfig() }))
     await writeFile(join(mirror.directory, 'sso.pem'), provider.caPem)
     await mirror.reload(configOf())
     second = resources.use(await startMirror({ origin, config: configOf() }))
@@ -64,7 +64,8 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     await provider.addClient({ id: 'terramirror', redirectUris })
     for (const [name, group] of Object.entries({ rita: 'red', bob: 'blue', olga: 'operators', eve: 'guests' }))
       await provider.addUser({ name, email: `${name}@acme.example`, groups: [group] })
-    for (const team of ['red', 'blue']) await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', as(team))
+    for (const team of ['red', 'blue'])
+      await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', withTestToken(team))
   }, 120_000)
   afterAll(() => resources.disposeAsync())
 
@@ -95,16 +96,16 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
   async function signInOnPage(page: Page, user: string): Promise<void> {
     await page.getByRole('link', { name: 'Sign in with your company account' }).click()
     await page.locator('#username').fill(user)
-    await page.locator('#password').fill(PASSWORD)
+    await page.locator('#password').fill(GLEWLWYD_PASSWORD)
     await page.keyboard.press('Enter')
     await page.getByRole('button', { name: 'Continue' }).click()
   }
 
-  test.runIf(chromiumAvailable())(
+  test.runIf(findChromium())(
     "in a real browser, a person sees only their team's catalog, and only an operator reaches the console",
     async () => {
       await using browser = await launchBrowser()
-      await using person = await openPage(browser, `${mirror.url}browse/providers?q=widget`)
+      await using person = await openBrowserPage(browser, `${mirror.url}browse/providers?q=widget`)
       await signInOnPage(person.page, 'rita')
       await person.page.getByText('Signed in as rita@acme.example').waitFor()
       expect(person.page.url()).toBe(`${mirror.url}browse/providers?q=widget`)
@@ -118,7 +119,10 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
       await person.page.getByRole('link', { name: 'Sign out' }).click()
       await person.page.getByRole('heading', { name: 'Sign in to this mirror' }).waitFor()
 
-      await using operator = await openPage(browser, `${mirror.adminUrl}console/pin?q=${HOST}/red/widget+1.0.0`)
+      await using operator = await openBrowserPage(
+        browser,
+        `${mirror.adminUrl}console/pin?q=${SHARED_REGISTRY_HOST}/red/widget+1.0.0`,
+      )
       await signInOnPage(operator.page, 'olga')
       await operator.page.getByText('Signed in as olga@acme.example, with write access').waitFor()
       await operator.page.getByRole('button', { name: /^Pin/ }).click()
@@ -206,7 +210,7 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     expect((await open(`${mirror.adminUrl}console/`, `${cookie}; ${renamed}`)).status).toBe(401)
     const { cookie: operator } = await signIn('olga', `${mirror.adminUrl}console/`)
     expect((await open(`${mirror.adminUrl}console/`, operator)).status).toBe(200)
-    expect((await askAdmin(mirror, '/stats', { token: null, headers: { cookie: operator } })).status).toBe(401)
+    expect((await requestAdmin(mirror, '/stats', { token: null, headers: { cookie: operator } })).status).toBe(401)
   })
 
   test('in a fleet, another replica finishes a sign-in, and all accept the session', async () => {
@@ -250,7 +254,10 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
   })
 
   test("browser sign-in works with the CLI's public client and an access token for the mirror", async () => {
-    await reconfigure({ audience: RESOURCE, login: { browser: {}, parameters: { resource: RESOURCE } } })
+    await reconfigure({
+      audience: GLEWLWYD_AUDIENCE,
+      login: { browser: {}, parameters: { resource: GLEWLWYD_AUDIENCE } },
+    })
     expect((await open(`${mirror.url}browse/providers`, (await signIn('rita')).cookie)).status).toBe(200)
   })
 
@@ -261,9 +268,11 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     expect((await open(`${mirror.url}browse/modules?q=net`)).text).toContain(`sign-in?${next}"`)
     const { text } = await open(`${mirror.url}sign-in?${next}`)
     for (const link of [`sso?${next}"`, `sign-in?${next}&amp;token"`]) expect(text).toContain(link)
-    expect((await mirror.request(`/sign-in?${next}&token`, as('red'))).headers.location).toBe('./browse/modules?q=net')
+    expect((await mirror.request(`/sign-in?${next}&token`, withTestToken('red'))).headers.location).toBe(
+      './browse/modules?q=net',
+    )
     const { cookie } = await signIn('rita')
-    const setup = (await mirror.request('/', as('blue', { headers: { cookie } }))).body.toString()
+    const setup = (await mirror.request('/', withTestToken('blue', { headers: { cookie } }))).body.toString()
     expect(setup).toMatch(/rita@acme\.example.*terramirror login\s+terramirror exec/s)
   })
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
-import { NO_ORIGIN } from '../in-house/in-house-fixture.ts'
+import { NO_UPSTREAM_ORIGIN } from '../in-house/in-house-fixture.ts'
 
 test.each([
   [
@@ -25,7 +25,7 @@ test.each([
       git: { [host]: { include: [pattern], aliases } },
       policy: { git },
     }
-    await using mirror = await startMirror({ origin: NO_ORIGIN, config })
+    await using mirror = await startMirror({ origin: NO_UPSTREAM_ORIGIN, config })
     expect((await mirror.request('/v1/client')).json().git[host].aliases).toEqual(aliases.slice(0, 1 + shown.length))
   },
 )

@@ -2,24 +2,32 @@ import { createHmac } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type LocalMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
-import { ISSUER, IssuerKey, identityEntry } from './issuer.ts'
-import { HOST, ISSUER_HOST, linksOf, resultOf, startTeamsOrigin, twoTeams } from './two-teams.ts'
+import { createIdentityConfig, TEST_ISSUER_URL, TestJwtSigningKey } from './issuer.ts'
+import {
+  fetchDownloadLinks,
+  getStatusAndErrorCode,
+  ISSUER_HOST,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+} from './two-teams.ts'
 
 const opened = new AsyncDisposableStack()
-const key = new IssuerKey('RS256')
+const key = new TestJwtSigningKey('RS256')
 const clock = new TestClock()
 const inSeconds = (seconds: number) => Math.floor(clock.now() / 1_000) + seconds
 const bearer = (jwt: string) => ({ headers: { authorization: `Bearer ${jwt}` } })
-const requestIndex = (at: TestMirror, jwt: string, provider = 'red/widget') => resultOf(at.index(provider, bearer(jwt)))
+const requestIndex = (at: TestMirror, jwt: string, provider = 'red/widget') =>
+  getStatusAndErrorCode(at.index(provider, bearer(jwt)))
 const keyRequests = () => origin.requests.filter(({ url }) => url === '/keys')
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 
 beforeAll(async () => {
-  origin = opened.use(await startTeamsOrigin())
+  origin = opened.use(await startTwoTeamsOrigin())
   mirror = opened.use(await start())
 })
 afterAll(() => opened.disposeAsync())
@@ -28,8 +36,12 @@ beforeEach(() => {
   key.publishAt(origin)
 })
 
-function start(auth: object = {}, more: object = {}): Promise<LocalMirror> {
-  const config = { ...twoTeams({ identities: [identityEntry(origin)], ...auth }), upstream: { retries: 0 }, ...more }
+function start(auth: object = {}, more: object = {}): Promise<InProcessTestMirror> {
+  const config = {
+    ...twoTeamsConfig({ identities: [createIdentityConfig(origin)], ...auth }),
+    upstream: { retries: 0 },
+    ...more,
+  }
   return startMirror({ origin, now: clock.now, config })
 }
 
@@ -49,14 +61,14 @@ describe('JWT authentication of CI jobs', () => {
     for (const subject of ['one', 'one', 'one', 'two']) {
       const { headers } = await mirror.index('red/widget', bearer(key.jwt({ sub: subject })))
       const line = () => mirror.logLines.find(({ requestId }) => requestId === headers['x-request-id'])
-      await expect.poll(line).toMatchObject({ status: 200, caller: 'ci', issuer: ISSUER, subject })
+      await expect.poll(line).toMatchObject({ status: 200, caller: 'ci', issuer: TEST_ISSUER_URL, subject })
     }
   })
 
   test.each([
     ['another audience', () => key.jwt({ aud: 'https://other.example/' }), /another audience/],
     ['no audience', () => key.jwt({ aud: undefined }), /audience/],
-    ['another issuer', () => key.jwt({ iss: `${ISSUER}/other` }), /issuer is not configured/],
+    ['another issuer', () => key.jwt({ iss: `${TEST_ISSUER_URL}/other` }), /issuer is not configured/],
     ['another owner', () => key.jwt({ repository: 'acme-evil/shop' }), /match no identity/],
     ['a slash in the claim part that * should match', () => key.jwt({ repository: 'acme/a/b' }), /match no identity/],
     ['a missing claim', () => key.jwt({ ref: undefined }), /match no identity/],
@@ -65,7 +77,7 @@ describe('JWT authentication of CI jobs', () => {
     ['no expiry', () => key.jwt({ exp: undefined }), /"exp"/],
     ['a past expiry', () => key.jwt({ exp: inSeconds(-61) }), /has expired/],
     ['a future start', () => key.jwt({ nbf: inSeconds(300) }), /not valid yet/],
-    ['an unknown key', () => new IssuerKey().jwt(), /key is not among those/],
+    ['an unknown key', () => new TestJwtSigningKey().jwt(), /key is not among those/],
     ['the signature of another token', () => `${withoutSignature('RS256')}.${key.jwt().split('.')[2]}`, /signature/],
   ])('rejects a JWT with %s, without revealing the expected values', async (_, jwt, reason) => {
     const response = await mirror.index('red/widget', bearer(jwt()))
@@ -79,17 +91,17 @@ describe('JWT authentication of CI jobs', () => {
 
   test('rejects a cached JWT once it expires, while its signed links keep working', async () => {
     const jwt = key.jwt({ exp: inSeconds(300) })
-    const { archive } = await linksOf(mirror, `${HOST}/red`, bearer(jwt))
+    const { archive } = await fetchDownloadLinks(mirror, `${SHARED_REGISTRY_HOST}/red`, bearer(jwt))
     clock.advance(361_000)
-    expect([await requestIndex(mirror, jwt), await resultOf(mirror.request(archive))]).toEqual([
+    expect([await requestIndex(mirror, jwt), await getStatusAndErrorCode(mirror.request(archive))]).toEqual([
       '401 TOKEN_EXPIRED',
       '200',
     ])
   })
 
   test('uses the first identity that a JWT matches, or else anonymous access if that is allowed', async () => {
-    const rest = identityEntry(origin, { name: 'rest', claims: { groups: 'dev', id: 7 }, policy: 'blue' })
-    await using own = await start({ identities: [identityEntry(origin), rest], anonymous: 'public' })
+    const rest = createIdentityConfig(origin, { name: 'rest', claims: { groups: 'dev', id: 7 }, policy: 'blue' })
+    await using own = await start({ identities: [createIdentityConfig(origin), rest], anonymous: 'public' })
     const sees = (claims: object) =>
       Promise.all(
         ['red', 'blue', 'acme'].map(
@@ -107,10 +119,10 @@ describe('JWT authentication of CI jobs', () => {
     await using own = await start({ anonymous: 'public' })
     expect(await requestIndex(own, key.jwt())).toBe('200')
     origin.fault({ host: ISSUER_HOST }, { status: 500 })
-    const rotated = new IssuerKey()
+    const rotated = new TestJwtSigningKey()
     for (const jwt of [rotated.jwt(), rotated.jwt({}, { kid: undefined }), key.jwt({ nbf: inSeconds(300) })])
       expect(await requestIndex(own, jwt, 'acme/widget')).toBe('401 TOKEN_REFUSED')
-    for (const claims of [{ aud: 'the origin' }, { iss: `${ISSUER}/other` }])
+    for (const claims of [{ aud: 'the origin' }, { iss: `${TEST_ISSUER_URL}/other` }])
       expect(await requestIndex(own, rotated.jwt(claims), 'acme/widget')).toBe('200')
   })
 })
@@ -119,11 +131,11 @@ describe('OIDC issuer keys', () => {
   test('a key rotation is picked up immediately, but unknown key ids cause only one fetch a minute', async () => {
     const now = clock.now()
     let aheadMs = 0
-    const config = twoTeams({ identities: [identityEntry(origin)] })
+    const config = twoTeamsConfig({ identities: [createIdentityConfig(origin)] })
     await using own = await startMirror({ origin, now: () => now + aheadMs, config })
     expect(await requestIndex(own, key.jwt())).toBe('200')
-    expect(await requestIndex(own, new IssuerKey().publishAt(origin).jwt())).toBe('200')
-    const third = new IssuerKey().publishAt(origin)
+    expect(await requestIndex(own, new TestJwtSigningKey().publishAt(origin).jwt())).toBe('200')
+    const third = new TestJwtSigningKey().publishAt(origin)
     for (const each of [key, third, third]) expect(await requestIndex(own, each.jwt())).toBe('401 TOKEN_REFUSED')
     expect(keyRequests()).toHaveLength(2)
     aheadMs = 60_000
@@ -134,7 +146,7 @@ describe('OIDC issuer keys', () => {
     await using own = await start()
     const jwt = key.jwt()
     expect(await requestIndex(own, jwt)).toBe('200')
-    new IssuerKey().publishAt(origin)
+    new TestJwtSigningKey().publishAt(origin)
     const later = () => {
       clock.advance(10 * 60_000)
       return requestIndex(own, jwt)
@@ -166,7 +178,7 @@ describe('OIDC issuer keys', () => {
   test('issuer keys are fetched with the current content of tokenFile', async () => {
     const tokenFile = join(mirror.directory, 'token')
     await writeFile(tokenFile, 'first\n')
-    await using own = await start({ identities: [identityEntry(origin, { tokenFile })] })
+    await using own = await start({ identities: [createIdentityConfig(origin, { tokenFile })] })
     await writeFile(tokenFile, 'second\n')
     await requestIndex(own, key.jwt())
     expect(keyRequests()[0]?.headers.authorization).toBe('Bearer second')
@@ -176,9 +188,12 @@ describe('OIDC issuer keys', () => {
     await using own = await start({}, { mode: 'sealed' })
     expect(await requestIndex(own, key.jwt())).toBe('503 ISSUER_UNAVAILABLE')
     await writeFile(join(own.directory, 'jwks.json'), `\uFEFF${JSON.stringify(key.keySet)}\r\n`)
-    await own.reload({ ...twoTeams({ identities: [identityEntry(origin, { keys: './jwks.json' })] }), mode: 'sealed' })
+    await own.reload({
+      ...twoTeamsConfig({ identities: [createIdentityConfig(origin, { keys: './jwks.json' })] }),
+      mode: 'sealed',
+    })
     expect(await requestIndex(own, key.jwt())).toBe('404 NOT_CACHED')
-    expect(await requestIndex(own, new IssuerKey().jwt())).toBe('401 TOKEN_REFUSED')
+    expect(await requestIndex(own, new TestJwtSigningKey().jwt())).toBe('401 TOKEN_REFUSED')
     expect(origin.connections).toBe(0)
   })
 })

@@ -1,80 +1,95 @@
 import fc from 'fast-check'
 import { Agent, interceptors, request } from 'undici'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Answer, type Ask, type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import {
+  type InProcessTestMirror,
+  type MirrorRequestOptions,
+  startMirror,
+  type TestMirrorResponse,
+} from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
 import {
-  as,
-  documentsOf,
-  HOST,
-  linksOf,
-  RED_HOST,
-  startTeamsOrigin,
-  tokenEntry,
-  twoTeams,
-  unsigned,
+  createTokenConfig,
+  fetchDownloadLinks,
+  getMetadataPaths,
+  RED_TEAM_REGISTRY_HOST,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  stripLinkSignature,
+  twoTeamsConfig,
+  withTestToken,
 } from './two-teams.ts'
 
 const VERSIONS = ['1.0.0', '1.1.0', '2.0.0-rc1']
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 
 beforeAll(async () => {
-  origin = opened.use(await startTeamsOrigin(VERSIONS))
+  origin = opened.use(await startTwoTeamsOrigin(VERSIONS))
   for (const [host, namespace] of [
-    [HOST, 'red'],
-    [HOST, 'blue'],
-    [RED_HOST, 'red'],
+    [SHARED_REGISTRY_HOST, 'red'],
+    [SHARED_REGISTRY_HOST, 'blue'],
+    [RED_TEAM_REGISTRY_HOST, 'red'],
   ] as const) {
     origin.page(host, `/v1/providers/${namespace}/widget/1.0.0`, jsonReply(200, { versions: VERSIONS }))
   }
-  mirror = opened.use(await startMirror({ origin, config: { ...twoTeams(), defaultOrigin: HOST } }))
+  mirror = opened.use(
+    await startMirror({ origin, config: { ...twoTeamsConfig(), defaultOrigin: SHARED_REGISTRY_HOST } }),
+  )
 })
 afterAll(() => opened.disposeAsync())
 
 /** Every path that leads to something in a namespace. */
 async function listPaths(namespace: string, owner: string): Promise<string[]> {
   const paths = [
-    ...Object.values(documentsOf(namespace)),
-    ...Object.values(await linksOf(mirror, namespace, as(owner))).map(unsigned),
+    ...Object.values(getMetadataPaths(namespace)),
+    ...Object.values(await fetchDownloadLinks(mirror, namespace, withTestToken(owner))).map(stripLinkSignature),
     `/v1/providers/${namespace}/widget/1.0.0`,
     `/v1/modules/${namespace}/net/aws/1.0.0/archive/module.tar.gz`,
   ]
-  const byOwnHost = paths.filter((path) => path.startsWith('/v1/')).map((path) => path.replace(`/${HOST}`, ''))
+  const byOwnHost = paths
+    .filter((path) => path.startsWith('/v1/'))
+    .map((path) => path.replace(`/${SHARED_REGISTRY_HOST}`, ''))
   return [...new Set([...paths, ...byOwnHost])]
 }
 
 /** Serializes a response, without the parts that differ between any two responses. */
-function describeResponse({ status, headers, body }: Answer): string {
+function describeResponse({ status, headers, body }: TestMirrorResponse): string {
   const { date: _, 'content-length': __, 'x-request-id': id, ...rest } = headers
   return JSON.stringify([status, rest, body.toString().replace(String(id), '')])
 }
 
 describe('isolation between two teams', () => {
   test.each([
-    { owner: 'red', other: 'blue', namespace: `${HOST}/red`, from: '/red/', to: '/absent/' },
-    { owner: 'blue', other: 'red', namespace: `${HOST}/blue`, from: '/blue/', to: '/absent/' },
-    { owner: 'red', other: 'blue', namespace: `${RED_HOST}/red`, from: RED_HOST, to: 'absent.example.test' },
+    { owner: 'red', other: 'blue', namespace: `${SHARED_REGISTRY_HOST}/red`, from: '/red/', to: '/absent/' },
+    { owner: 'blue', other: 'red', namespace: `${SHARED_REGISTRY_HOST}/blue`, from: '/blue/', to: '/absent/' },
+    {
+      owner: 'red',
+      other: 'blue',
+      namespace: `${RED_TEAM_REGISTRY_HOST}/red`,
+      from: RED_TEAM_REGISTRY_HOST,
+      to: 'absent.example.test',
+    },
   ])(
     'team $other cannot distinguish $namespace from a namespace that does not exist',
     async ({ owner, other, namespace, from, to }) => {
-      const config = twoTeams()
+      const config = twoTeamsConfig()
       // The origin is really queried for this namespace, and does not have it.
       for (const { providers, modules } of Object.values(config.policies)) {
-        providers.include.push(`${HOST}/absent/*`)
-        modules.include.push(`${HOST}/absent/*/*`)
+        providers.include.push(`${SHARED_REGISTRY_HOST}/absent/*`)
+        modules.include.push(`${SHARED_REGISTRY_HOST}/absent/*/*`)
       }
-      await mirror.reload({ ...config, defaultOrigin: HOST })
+      await mirror.reload({ ...config, defaultOrigin: SHARED_REGISTRY_HOST })
       for (const path of await listPaths(namespace, owner)) {
-        await mirror.request(path, as(owner))
-        const { status, headers } = await mirror.request(path, as(owner))
+        await mirror.request(path, withTestToken(owner))
+        const { status, headers } = await mirror.request(path, withTestToken(owner))
         expect(status, path).toBeLessThan(300)
-        const variants: Ask[] = [{}, { method: 'HEAD' }, { headers: { range: 'bytes=0-9' } }]
+        const variants: MirrorRequestOptions[] = [{}, { method: 'HEAD' }, { headers: { range: 'bytes=0-9' } }]
         for (const options of [...variants, { headers: { 'if-none-match': headers.etag ?? '*' } }]) {
-          const hidden = describeResponse(await mirror.request(path, as(other, options)))
-          const absent = describeResponse(await mirror.request(path.replace(from, to), as(other, options)))
+          const hidden = describeResponse(await mirror.request(path, withTestToken(other, options)))
+          const absent = describeResponse(await mirror.request(path.replace(from, to), withTestToken(other, options)))
           expect(hidden.replaceAll(from, to), path).toBe(absent)
         }
       }
@@ -83,8 +98,8 @@ describe('isolation between two teams', () => {
 
   test("a request for another team's item never reaches the origin, and the log has the reason", async () => {
     origin.reset()
-    for (const path of Object.values(documentsOf(`${HOST}/red`))) {
-      await mirror.request(path.replace(/widget|net/, 'cold'), as('blue'))
+    for (const path of Object.values(getMetadataPaths(`${SHARED_REGISTRY_HOST}/red`))) {
+      await mirror.request(path.replace(/widget|net/, 'cold'), withTestToken('blue'))
     }
     expect(origin.requests.filter(({ url }) => url.includes('cold'))).toEqual([])
     expect(mirror.logText).toContain('hidden by policies.blue.providers: no pattern includes it')
@@ -94,20 +109,25 @@ describe('isolation between two teams', () => {
     'the page at %s shows a team only its own origins, and no cache totals',
     async (path) => {
       const page = async (team: string) =>
-        `${(await mirror.request(path, as(team, { headers: { accept: 'text/html' } }))).body}`
-      expect(await page('red')).toContain(RED_HOST)
-      expect(await page('blue')).not.toMatch(new RegExp(`${RED_HOST}|packages? cached`))
+        `${(await mirror.request(path, withTestToken(team, { headers: { accept: 'text/html' } }))).body}`
+      expect(await page('red')).toContain(RED_TEAM_REGISTRY_HOST)
+      expect(await page('blue')).not.toMatch(new RegExp(`${RED_TEAM_REGISTRY_HOST}|packages? cached`))
     },
   )
 
   test('with auth, responses are marked private or no-store, so that shared caches cannot store them', async () => {
-    const links = Object.values(await linksOf(mirror, `${HOST}/red`, as('red')))
-    for (const path of [...(await listPaths(`${HOST}/red`, 'red')), ...links, '/', '/.well-known/terraform.json']) {
+    const links = Object.values(await fetchDownloadLinks(mirror, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red')))
+    for (const path of [
+      ...(await listPaths(`${SHARED_REGISTRY_HOST}/red`, 'red')),
+      ...links,
+      '/',
+      '/.well-known/terraform.json',
+    ]) {
       for (const options of [
-        as('red'),
-        as('red', { method: 'HEAD' }),
-        as('red', { headers: { range: 'bytes=0-1' } }),
-        as('blue'),
+        withTestToken('red'),
+        withTestToken('red', { method: 'HEAD' }),
+        withTestToken('red', { headers: { range: 'bytes=0-1' } }),
+        withTestToken('blue'),
         {},
       ]) {
         expect((await mirror.request(path, options)).headers['cache-control'], path).toMatch(/^(private|no-store)/)
@@ -118,43 +138,49 @@ describe('isolation between two teams', () => {
 
 test.each([
   ['without auth passes an archive on to the next caller', {}, 200],
-  ['with auth does not pass an archive on to the next caller', twoTeams(), 401],
+  ['with auth does not pass an archive on to the next caller', twoTeamsConfig(), 401],
 ])('a shared HTTP cache in front of a mirror %s', async (_, config, status) => {
   await using stack = new AsyncDisposableStack()
   const agent = stack.adopt(new Agent({ connect: { ca: mirror.caPem } }), (each) => each.close())
   const dispatcher = agent.compose(interceptors.cache({ type: 'shared' }))
   await mirror.reload(config)
-  const url = new URL((await linksOf(mirror, `${HOST}/red`, as('red'))).archive, mirror.url)
+  const url = new URL(
+    (await fetchDownloadLinks(mirror, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red'))).archive,
+    mirror.url,
+  )
   const download = async () => {
     const { statusCode, body } = await request(url, { dispatcher })
     await body.bytes()
     return statusCode
   }
   expect(await download()).toBe(200)
-  await mirror.reload(twoTeams({ tokens: { red: tokenEntry('red', { revoked: true }) } }))
+  await mirror.reload(twoTeamsConfig({ tokens: { red: createTokenConfig('red', { revoked: true }) } }))
   expect(await download()).toBe(status)
 })
 
 describe('a policy', () => {
   test('also removes hidden versions from the version details response', async () => {
     await mirror.reload({ policy: { preReleases: false } })
-    expect((await mirror.request(`/v1/providers/${HOST}/red/widget/1.0.0`)).json().versions).toEqual(['1.0.0', '1.1.0'])
+    expect((await mirror.request(`/v1/providers/${SHARED_REGISTRY_HOST}/red/widget/1.0.0`)).json().versions).toEqual([
+      '1.0.0',
+      '1.1.0',
+    ])
   })
 
   test('cannot be bypassed by changing the letter case of a module address', async () => {
     origin.publishModule({ module: 'RED/net/aws', version: '1.0.0', location: '/files/net.zip' })
-    await mirror.reload({ policy: { modules: { exclude: [`${HOST}/red/*/*`] } } })
-    expect((await mirror.request(documentsOf(`${HOST}/RED`).moduleVersions)).status).toBe(404)
+    await mirror.reload({ policy: { modules: { exclude: [`${SHARED_REGISTRY_HOST}/red/*/*`] } } })
+    expect((await mirror.request(getMetadataPaths(`${SHARED_REGISTRY_HOST}/RED`).moduleVersions)).status).toBe(404)
   })
 
   /** Each pattern and constraint with what it matches, written out. */
-  const NAMESPACES = [`${HOST}/acme`, `${HOST}/red`, `${RED_HOST}/red`]
+  const NAMESPACES = [`${SHARED_REGISTRY_HOST}/acme`, `${SHARED_REGISTRY_HOST}/red`, `${RED_TEAM_REGISTRY_HOST}/red`]
   const PATTERNS = {
     '*/*': [0, 1, 2],
-    [`${HOST}/*`]: [0, 1],
+    [`${SHARED_REGISTRY_HOST}/*`]: [0, 1],
     '*/red': [1, 2],
-    [`${HOST}/acme`]: [0],
-    [`${RED_HOST}/red`]: [2],
+    [`${SHARED_REGISTRY_HOST}/acme`]: [0],
+    [`${RED_TEAM_REGISTRY_HOST}/red`]: [2],
   }
   const CONSTRAINTS = { '>= 1.1': ['1.1.0'], '~> 1.0': ['1.0.0', '1.1.0'], '2.0.0-rc1': ['2.0.0-rc1'] }
   const pattern = fc.constantFrom(...Object.entries(PATTERNS))
@@ -191,7 +217,10 @@ describe('a policy', () => {
 
   test('serves exactly the versions that it allows, for random policies and requests', async () => {
     const anyRequest = fc.tuple(fc.constantFrom('red', 'blue'), fc.nat(2), fc.constantFrom(...VERSIONS))
-    const tokens = { red: tokenEntry('red', { policy: 'red' }), blue: tokenEntry('blue', { policy: 'blue' }) }
+    const tokens = {
+      red: createTokenConfig('red', { policy: 'red' }),
+      blue: createTokenConfig('blue', { policy: 'blue' }),
+    }
     const outcomes = new Set<boolean>()
     const all = fc.record({ common: anyRules, red: anyRules, blue: anyRules })
     const property = fc.asyncProperty(
@@ -204,14 +233,14 @@ describe('a policy', () => {
           const namespace = NAMESPACES[at] ?? ''
           const expected = [rules.common, rules[team]].every((each) => passes(each, at, version))
           outcomes.add(expected)
-          const { location, ...documents } = documentsOf(namespace)
+          const { location, ...documents } = getMetadataPaths(namespace)
           const files = [
             location,
             location.replace('download', 'archive/m.tar.gz'),
             `/providers/${namespace}/widget/1.0.0/linux_amd64/a.zip`,
           ]
           for (const path of [...Object.values(documents), ...files]) {
-            const { status, body } = await mirror.request(path.replace('1.0.0', version), as(team))
+            const { status, body } = await mirror.request(path.replace('1.0.0', version), withTestToken(team))
             expect(status < 300 && (files.includes(path) || body.includes(version)), path).toBe(expected)
           }
         }

@@ -3,11 +3,11 @@ import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
 import { ISSUER_HOST } from './two-teams.ts'
 
-export const ISSUER = `https://${ISSUER_HOST}`
-export const AUDIENCE = 'https://mirror.example.test/'
+export const TEST_ISSUER_URL = `https://${ISSUER_HOST}`
+export const TEST_JWT_AUDIENCE = 'https://mirror.example.test/'
 
 /** A signing key of an issuer. Its tokens are made without the library that the mirror verifies them with. */
-export class IssuerKey {
+export class TestJwtSigningKey {
   readonly id = randomUUID()
   readonly publicKey: KeyObject
   readonly #privateKey: KeyObject
@@ -29,7 +29,7 @@ export class IssuerKey {
 
   /** Makes this the only key that the issuer publishes. */
   publishAt(origin: TestOrigin): this {
-    const discovery = { issuer: ISSUER, jwks_uri: `${ISSUER}/keys` }
+    const discovery = { issuer: TEST_ISSUER_URL, jwks_uri: `${TEST_ISSUER_URL}/keys` }
     origin.page(ISSUER_HOST, '/.well-known/openid-configuration', jsonReply(200, discovery))
     origin.page(ISSUER_HOST, '/keys', jsonReply(200, this.keySet))
     return this
@@ -37,7 +37,13 @@ export class IssuerKey {
 
   /** The token of a job on the main branch of `acme/shop`, valid for a day. */
   jwt(claims: object = {}, header: object = {}): string {
-    const usual = { iss: ISSUER, aud: AUDIENCE, sub: 'repo:acme/shop', repository: 'acme/shop', ref: 'refs/heads/main' }
+    const usual = {
+      iss: TEST_ISSUER_URL,
+      aud: TEST_JWT_AUDIENCE,
+      sub: 'repo:acme/shop',
+      repository: 'acme/shop',
+      ref: 'refs/heads/main',
+    }
     const signed = [
       { alg: this.#algorithm, kid: this.id, ...header },
       { ...usual, jti: randomUUID(), exp: Math.floor(Date.now() / 1_000) + 86_400, ...claims },
@@ -50,8 +56,16 @@ export class IssuerKey {
 }
 
 /** The entry of `auth.identities` that gives those jobs the policy of the red team. */
-export function identityEntry({ address }: TestOrigin, more: object = {}): object {
+export function createIdentityConfig({ address }: TestOrigin, more: object = {}): object {
   const claims = { repository: 'acme/*', ref: 'refs/heads/**' }
   const connection = { address, caFile: './origin-ca.pem' }
-  return { name: 'ci', issuer: ISSUER, audience: AUDIENCE, claims, policy: 'red', ...connection, ...more }
+  return {
+    name: 'ci',
+    issuer: TEST_ISSUER_URL,
+    audience: TEST_JWT_AUDIENCE,
+    claims,
+    policy: 'red',
+    ...connection,
+    ...more,
+  }
 }

@@ -4,38 +4,38 @@ import { SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import type { IdentityConfig } from '../../../src/config/auth-schema.ts'
-import { findUnmatched } from '../../../src/server/access/claims.ts'
-import { Identities } from '../../../src/server/access/identities.ts'
-import { IssuerKeys } from '../../../src/server/access/issuer-keys.ts'
-import { Issuers, type IssuersParts } from '../../../src/server/access/issuers.ts'
-import { KeySet } from '../../../src/server/upstream/openid-issuer.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { findUnmatchedClaims } from '../../../src/server/access/claims.ts'
+import { JwtVerifier } from '../../../src/server/access/identities.ts'
+import { IssuerKeyCache } from '../../../src/server/access/issuer-keys.ts'
+import { OidcIssuerConnector, type OidcIssuerConnectorParts } from '../../../src/server/access/issuers.ts'
+import { JsonWebKeySet } from '../../../src/server/upstream/openid-issuer.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
-import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
-import { AUDIENCE, ISSUER, IssuerKey, identityEntry } from './issuer.ts'
-import { as, ISSUER_HOST, resultOf, startTeamsOrigin, twoTeams } from './two-teams.ts'
+import { createTestCa } from '../../fixtures/tls-fixture.ts'
+import { createIdentityConfig, TEST_ISSUER_URL, TEST_JWT_AUDIENCE, TestJwtSigningKey } from './issuer.ts'
+import { getStatusAndErrorCode, ISSUER_HOST, startTwoTeamsOrigin, twoTeamsConfig, withTestToken } from './two-teams.ts'
 
 /*
  * Tokens and key sets in the forms that real issuers use.
  */
 
-const key = new IssuerKey('RS256')
+const key = new TestJwtSigningKey('RS256')
 const jwk = { ...key.publicKey.export({ format: 'jwk' }), kid: key.id }
-const other = { ...new IssuerKey('RS256').publicKey.export({ format: 'jwk' }), kid: key.id }
+const other = { ...new TestJwtSigningKey('RS256').publicKey.export({ format: 'jwk' }), kid: key.id }
 const inSeconds = (seconds: number) => Math.floor(Date.now() / 1_000) + seconds
 
 /** Identities of one issuer, which publishes these key sets one after the other. */
-function identitiesWith(keySets: unknown[][], configs: Partial<IdentityConfig>[] = [{}]): Identities {
-  const next = () => KeySet.parse({ keys: keySets.length > 1 ? keySets.shift() : keySets[0] })
-  const parts = { issuer: ISSUER, known: undefined, load: async () => next(), now: Date.now, log: silentLog() }
-  const keys = new IssuerKeys(parts)
-  const usual = { name: 'ci', issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 60_000 }
+function identitiesWith(keySets: unknown[][], configs: Partial<IdentityConfig>[] = [{}]): JwtVerifier {
+  const next = () => JsonWebKeySet.parse({ keys: keySets.length > 1 ? keySets.shift() : keySets[0] })
+  const parts = { issuer: TEST_ISSUER_URL, known: undefined, load: async () => next(), now: Date.now, log: silentLog() }
+  const keys = new IssuerKeyCache(parts)
+  const usual = { name: 'ci', issuer: TEST_ISSUER_URL, audience: TEST_JWT_AUDIENCE, claims: {}, leeway: 60_000 }
   const all = configs.map((each) => ({ config: { ...usual, allowPrivateAddresses: false, ...each }, keys }))
-  return new Identities(all, { now: Date.now })
+  return new JwtVerifier(all, { now: Date.now })
 }
 
-async function verify(identities: Identities, token: string) {
+async function verify(identities: JwtVerifier, token: string) {
   const decision = await identities.verify(token)
   if (decision?.result !== 'yes') throw decision?.error
   return decision
@@ -53,25 +53,25 @@ describe('JWT claim matching', () => {
     ['Kubernetes', 'kubernetes.io.serviceaccount.name', 'runner', kubernetes],
     ['Kubernetes', '/kubernetes.io/namespace', 'ci', kubernetes],
   ])('finds the %s claim %s', (_, name, pattern, claims) => {
-    expect(findUnmatched({ [name]: pattern }, claims)).toEqual([])
-    expect(findUnmatched({ [name]: 'other' }, claims)).toHaveLength(1)
+    expect(findUnmatchedClaims({ [name]: pattern }, claims)).toEqual([])
+    expect(findUnmatchedClaims({ [name]: 'other' }, claims)).toHaveLength(1)
   })
 
   test.each(['a', 'a.b.c', 'a.b.length', 'constructor.name', '/a/toString', '/', '.', 'nothing.x'])(
     'matches no pattern if the claim is missing or an object: %s',
-    (name) => expect(findUnmatched({ [name]: '**' }, { a: { b: 'text' }, nothing: null })).toHaveLength(1),
+    (name) => expect(findUnmatchedClaims({ [name]: '**' }, { a: { b: 'text' }, nothing: null })).toHaveLength(1),
   )
 
   test('ignores case only for ASCII letters in the email and upn claims', () => {
     const patterns = { email: 'kim@*.Example', upn: 'kim@*.Example', sub: 'kim@*.Example' }
     const unmatched = (text: string) =>
-      findUnmatched(patterns, { email: text, upn: text, sub: text }).map(([name]) => name)
+      findUnmatchedClaims(patterns, { email: text, upn: text, sub: text }).map(([name]) => name)
     expect(unmatched('Kim@ACME.example')).toEqual(['sub'])
     expect(unmatched('\u212Aim@acme.example')).toEqual(['email', 'upn', 'sub'])
   })
 
   test('prefers a top-level claim with a dotted name to a nested claim', () => {
-    expect(findUnmatched({ 'a.b': 'nested' }, { 'a.b': 'top', a: { b: 'nested' } })).toHaveLength(1)
+    expect(findUnmatchedClaims({ 'a.b': 'nested' }, { 'a.b': 'top', a: { b: 'nested' } })).toHaveLength(1)
   })
 })
 
@@ -97,9 +97,13 @@ describe('JSON Web Key Sets', () => {
   })
 
   test('a JWT is verified against a key that is published only as an x5c certificate', async () => {
-    const issued = await (await createTestAuthority()).issue(['issuer.test'])
+    const issued = await (await createTestCa()).issue(['issuer.test'])
     const x5c = [new X509Certificate(issued.cert).raw.toString('base64')]
-    const unsigned = new SignJWT({ iss: ISSUER, aud: AUDIENCE, exp: inSeconds(60) }).setProtectedHeader({
+    const unsigned = new SignJWT({
+      iss: TEST_ISSUER_URL,
+      aud: TEST_JWT_AUDIENCE,
+      exp: inSeconds(60),
+    }).setProtectedHeader({
       alg: 'ES256',
     })
     expect(
@@ -116,7 +120,7 @@ describe('JSON Web Key Sets', () => {
   )
 
   test('the key set is reloaded if the issuer has replaced a key but kept its id', async () => {
-    const before = new IssuerKey()
+    const before = new TestJwtSigningKey()
     const identities = identitiesWith([[other, before.publicKey.export({ format: 'jwk' })], [jwk]])
     expect(await verify(identities, before.jwt({}, { kid: undefined }))).toBeDefined()
     expect(await verify(identities, key.jwt())).toBeDefined()
@@ -124,14 +128,30 @@ describe('JSON Web Key Sets', () => {
 })
 
 describe('stored issuer keys', () => {
-  const usual = { issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 0, allowPrivateAddresses: false }
-  function issuersWith(stored: Map<string, unknown>, published?: () => object, fleet?: IssuersParts['fleet']): Issuers {
+  const usual = {
+    issuer: TEST_ISSUER_URL,
+    audience: TEST_JWT_AUDIENCE,
+    claims: {},
+    leeway: 0,
+    allowPrivateAddresses: false,
+  }
+  function issuersWith(
+    stored: Map<string, unknown>,
+    published?: () => object,
+    fleet?: OidcIssuerConnectorParts['fleet'],
+  ): OidcIssuerConnector {
     const records = {
       get: async (name: string[]) => stored.get(name.join()),
       put: async (name: string[], value: unknown) => void stored.set(name.join(), value),
     }
     const upstreams = published && { withClient: async () => published() }
-    return new Issuers({ records, upstreams, fleet, now: Date.now, log: silentLog() } as IssuersParts)
+    return new OidcIssuerConnector({
+      records,
+      upstreams,
+      fleet,
+      now: Date.now,
+      log: silentLog(),
+    } as OidcIssuerConnectorParts)
   }
 
   test.each([
@@ -156,12 +176,15 @@ describe('stored issuer keys', () => {
   test.each([undefined, { keys: [other] }])(
     "one cluster's outage blocks another cluster's JWT only if it matches both identities (%#)",
     async (stored) => {
-      const withKeys = (config: IdentityConfig, known?: KeySet) => {
+      const withKeys = (config: IdentityConfig, known?: JsonWebKeySet) => {
         const load = () => Promise.reject(new Error('down'))
-        return { config, keys: new IssuerKeys({ issuer: ISSUER, known, load, now: Date.now, log: silentLog() }) }
+        return {
+          config,
+          keys: new IssuerKeyCache({ issuer: TEST_ISSUER_URL, known, load, now: Date.now, log: silentLog() }),
+        }
       }
       const red = withKeys({ ...usual, name: 'red', claims: { sub: 'red' } }, stored)
-      const clusters = new Identities([red, withKeys({ ...usual, name: 'blue' }, { keys: [jwk] })], { now: Date.now })
+      const clusters = new JwtVerifier([red, withKeys({ ...usual, name: 'blue' }, { keys: [jwk] })], { now: Date.now })
       expect(await verify(clusters, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
       const error = { code: stored ? 'TOKEN_REFUSED' : 'ISSUER_UNAVAILABLE' }
       expect(await clusters.verify(key.jwt({ sub: 'red' }))).toMatchObject({ result: 'undecided', error })
@@ -182,22 +205,22 @@ describe('stored issuer keys', () => {
 
   test("a cluster's keys are reloaded once when another cluster has a new key, not for each JWT", async () => {
     const [red, blue] = [vi.fn(async () => ({ keys: [other] })), vi.fn(async () => ({ keys: [jwk] }))]
-    const parts = { issuer: ISSUER, known: undefined, now: () => 1e12, log: silentLog() }
+    const parts = { issuer: TEST_ISSUER_URL, known: undefined, now: () => 1e12, log: silentLog() }
     const all = Object.entries({ red, blue }).map(([name, load]) => ({
       config: { ...usual, name },
-      keys: new IssuerKeys({ ...parts, load }),
+      keys: new IssuerKeyCache({ ...parts, load }),
     }))
-    const clusters = new Identities(all, parts)
-    for (const each of [key, new IssuerKey(), key])
+    const clusters = new JwtVerifier(all, parts)
+    for (const each of [key, new TestJwtSigningKey(), key])
       expect((await clusters.verify(each.jwt()))?.result).toBe(each === key ? 'yes' : 'undecided')
     expect(red).toHaveBeenCalledTimes(2)
   })
 
   test('issuer keys that another replica shared are used only while the issuer is down', async () => {
-    let inBucket: KeySet | undefined
+    let inBucket: JsonWebKeySet | undefined
     const fleet = {
       find: async () => inBucket,
-      share: (_: unknown, keys: KeySet) => {
+      share: (_: unknown, keys: JsonWebKeySet) => {
         inBucket = keys
       },
     }
@@ -212,7 +235,7 @@ describe('stored issuer keys', () => {
   })
 
   test("keys stored under the issuer's name alone are used only if all its identities share one address", async () => {
-    const issuers = issuersWith(new Map([[`issuers,${hash('sha256', ISSUER)}`, { keys: [jwk] }]]))
+    const issuers = issuersWith(new Map([[`issuers,${hash('sha256', TEST_ISSUER_URL)}`, { keys: [jwk] }]]))
     const red = { ...usual, name: 'red', address: 'red.test:443' }
     expect(await issuers.findStoredKeys(red, [red])).toBeDefined()
     expect(await issuers.findStoredKeys(red, [red, { ...red, address: 'blue.test:443' }])).toBeUndefined()
@@ -246,22 +269,27 @@ describe("an identity's leeway", () => {
 describe('a running mirror', () => {
   const opened = new AsyncDisposableStack()
   const bearer = (jwt: string) => ({ headers: { authorization: `Bearer ${jwt}` } })
-  const requestIndex = (jwt: string) => resultOf(mirror.index('red/widget', bearer(jwt)))
+  const requestIndex = (jwt: string) => getStatusAndErrorCode(mirror.index('red/widget', bearer(jwt)))
   const groups = (length: number) => ({ groups: Array.from({ length }, (_, n) => `acme/platform/team-${n}/modules`) })
   let origin: TestOrigin
-  let mirror: LocalMirror
+  let mirror: InProcessTestMirror
 
   beforeAll(async () => {
-    origin = opened.use(await startTeamsOrigin(['1.0.0']))
+    origin = opened.use(await startTwoTeamsOrigin(['1.0.0']))
     key.publishAt(origin)
-    const discovery = { issuer: `${ISSUER}/`, jwks_uri: `${ISSUER}/keys` }
+    const discovery = { issuer: `${TEST_ISSUER_URL}/`, jwks_uri: `${TEST_ISSUER_URL}/keys` }
     origin.page(ISSUER_HOST, '/.well-known/openid-configuration', jsonReply(200, discovery))
     const identities = [
-      identityEntry(origin),
-      identityEntry(origin, { name: 'plain', issuer: 'not-a-url', keysUrl: `${ISSUER}/keys`, leeway: '1h' }),
+      createIdentityConfig(origin),
+      createIdentityConfig(origin, {
+        name: 'plain',
+        issuer: 'not-a-url',
+        keysUrl: `${TEST_ISSUER_URL}/keys`,
+        leeway: '1h',
+      }),
     ]
-    mirror = opened.use(await startMirror({ origin, config: twoTeams() }))
-    await mirror.reload(twoTeams({ identities }))
+    mirror = opened.use(await startMirror({ origin, config: twoTeamsConfig() }))
+    await mirror.reload(twoTeamsConfig({ identities }))
   })
   afterAll(() => opened.disposeAsync())
 
@@ -280,11 +308,11 @@ describe('a running mirror', () => {
   })
 
   test("shows an identity's audience on the setup page only to that identity's team", async () => {
-    const shown = async (options: object) => (await mirror.request('/', options)).body.includes(AUDIENCE)
-    expect([await shown(as('red')), await shown(bearer(key.jwt())), await shown(as('blue'))]).toEqual([
-      true,
-      true,
-      false,
-    ])
+    const shown = async (options: object) => (await mirror.request('/', options)).body.includes(TEST_JWT_AUDIENCE)
+    expect([
+      await shown(withTestToken('red')),
+      await shown(bearer(key.jwt())),
+      await shown(withTestToken('blue')),
+    ]).toEqual([true, true, false])
   })
 })

@@ -4,11 +4,11 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { parse } from 'yaml'
-import type { JobSystem } from '../../../src/terraform/protocol/job-system.ts'
-import { CLIENT, type WorkspaceOptions } from '../../fixtures/terraform-cli.ts'
+import type { CiSystem } from '../../../src/terraform/protocol/job-system.ts'
+import { CLIENT_UNDER_TEST, type TerraformWorkspaceOptions } from '../../fixtures/terraform-cli.ts'
 
 /** What a CI system has for its jobs. */
-export interface RunnerParts {
+export interface FakeCiRunnerParts {
   readonly directory: string
   /** The stored token, if there is one. */
   readonly secret?: string
@@ -20,8 +20,8 @@ type Process = { readonly runner: string[]; readonly env: Variables }
 type PodVariable = { name: string; value?: string; valueFrom?: { secretKeyRef: { name: string; key: string } } }
 
 /** Stands in for GitHub Actions, GitLab CI and the kubelet: a job gets only the credentials that its YAML asks for. */
-export class JobRunner implements AsyncDisposable {
-  readonly #parts: RunnerParts
+export class FakeCiRunner implements AsyncDisposable {
+  readonly #parts: FakeCiRunnerParts
   /** GitHub's token endpoint. */
   readonly #server = createServer(({ url = '', headers }, response) => {
     const audience = new URL(url, this.#url).searchParams.get('audience') ?? 'https://github.com/acme'
@@ -29,25 +29,25 @@ export class JobRunner implements AsyncDisposable {
     else response.end(JSON.stringify({ value: this.#parts.issueJwt(audience) }))
   })
 
-  private constructor(parts: RunnerParts) {
+  private constructor(parts: FakeCiRunnerParts) {
     this.#parts = parts
   }
 
-  static async start(parts: RunnerParts): Promise<JobRunner> {
-    const runner = new JobRunner(parts)
+  static async start(parts: FakeCiRunnerParts): Promise<FakeCiRunner> {
+    const runner = new FakeCiRunner(parts)
     await once(runner.#server.listen(0, '127.0.0.1'), 'listening')
     return runner
   }
 
   /** Finds the client under test, and reaches only this machine: our server refuses to be a proxy. */
   get env(): Variables {
-    const PATH = `${dirname(CLIENT?.program ?? '')}:${process.env.PATH}`
+    const PATH = `${dirname(CLIENT_UNDER_TEST?.program ?? '')}:${process.env.PATH}`
     return { PATH, HTTPS_PROXY: this.#url, NO_PROXY: 'localhost', GIT_CONFIG_NOSYSTEM: '1', GIT_TERMINAL_PROMPT: '0' }
   }
 
   /** Options for a workspace whose `run` runs the job. */
-  async prepare(system: JobSystem, yaml: string): Promise<Omit<WorkspaceOptions, 'providers'>> {
-    const systems: Record<JobSystem, (yaml: string) => Process | Promise<Process>> = {
+  async prepare(system: CiSystem, yaml: string): Promise<Omit<TerraformWorkspaceOptions, 'providers'>> {
+    const systems: Record<CiSystem, (yaml: string) => Process | Promise<Process>> = {
       github: this.#github,
       gitlab: this.#gitlab,
       pod: this.#pod,
@@ -57,7 +57,7 @@ export class JobRunner implements AsyncDisposable {
   }
 
   /** The environment that a system makes of `env` or `variables`. */
-  expand(system: JobSystem, declared: Variables | PodVariable[] = {}): Variables {
+  expand(system: CiSystem, declared: Variables | PodVariable[] = {}): Variables {
     const { secret = '' } = this.#parts
     const env: Variables = {}
     if (!Array.isArray(declared)) {

@@ -1,36 +1,47 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { SignedLinks } from '../../../src/server/access/signed-links.ts'
-import { type LocalMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { LinkSigner } from '../../../src/server/access/signed-links.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
-import { as, documentsOf, HOST, linksOf, resultOf, startTeamsOrigin, tokenEntry, twoTeams } from './two-teams.ts'
+import {
+  createTokenConfig,
+  fetchDownloadLinks,
+  getMetadataPaths,
+  getStatusAndErrorCode,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+  withTestToken,
+} from './two-teams.ts'
 
 const [OLD_KEY, NEW_KEY] = ['o'.repeat(32), 'n'.repeat(32)]
 const opened = new AsyncDisposableStack()
 const clock = new TestClock()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 let links: string[]
 
 beforeAll(async () => {
-  origin = opened.use(await startTeamsOrigin())
-  mirror = opened.use(await startMirror({ origin, now: clock.now, config: { ...twoTeams() } }))
+  origin = opened.use(await startTwoTeamsOrigin())
+  mirror = opened.use(await startMirror({ origin, now: clock.now, config: { ...twoTeamsConfig() } }))
 })
 afterAll(() => opened.disposeAsync())
-beforeEach(() => getLinks(twoTeams()))
+beforeEach(() => getLinks(twoTeamsConfig()))
 
 async function getLinks(config?: Record<string, unknown>): Promise<void> {
   if (config !== undefined) await mirror.reload(config)
-  links = Object.values(await linksOf(mirror, `${HOST}/red`, as('red')))
+  links = Object.values(await fetchDownloadLinks(mirror, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red')))
 }
 
 /** The distinct results of all kinds of links. HEAD and Range must agree with GET. */
 async function use(paths = links, at: TestMirror = mirror): Promise<string> {
   const results = new Set<string>()
   for (const path of paths) {
-    const result = await resultOf(at.request(path))
-    expect(await resultOf(at.request(path, { method: 'HEAD' }))).toBe(result.slice(0, 3))
-    expect((await resultOf(at.request(path, { headers: { range: 'bytes=0-3' } }))).replace('206', '200')).toBe(result)
+    const result = await getStatusAndErrorCode(at.request(path))
+    expect(await getStatusAndErrorCode(at.request(path, { method: 'HEAD' }))).toBe(result.slice(0, 3))
+    expect(
+      (await getStatusAndErrorCode(at.request(path, { headers: { range: 'bytes=0-3' } }))).replace('206', '200'),
+    ).toBe(result)
     results.add(result)
   }
   return [...results].join()
@@ -44,13 +55,13 @@ describe('signed download links', () => {
   })
 
   test('the links to all platforms of a version share one signature', async () => {
-    const text = (await mirror.version('red/widget', '1.0.0', as('red'))).body.toString()
+    const text = (await mirror.version('red/widget', '1.0.0', withTestToken('red'))).body.toString()
     const [first, ...others] = text.match(/~[^/]+/g) ?? []
     expect(others).toEqual([first])
   })
 
   test('a signed link is rejected if any character is changed', () => {
-    const signer = new SignedLinks({ keys: [OLD_KEY], validForMs: 60_000, now: () => 1e12 })
+    const signer = new LinkSigner({ keys: [OLD_KEY], validForMs: 60_000, now: () => 1e12 })
     const owners = new Map(['red', 'rex'].map((name) => [name, { name, fingerprint: '' }]))
     const { segment } = signer.sign({ name: 'red', fingerprint: '' }, 'scope')
     expect(signer.verify(segment, owners).owner.name).toBe('red')
@@ -73,11 +84,11 @@ describe('signed download links', () => {
 
   test('a signed link grants no access to metadata or HTML pages', async () => {
     const [segment] = /~[^/]+/.exec(links[0] ?? '') ?? []
-    const documents = Object.values(documentsOf(`${HOST}/red`))
-    for (const path of [...documents, ...documents]) await mirror.request(path, as('red'))
+    const documents = Object.values(getMetadataPaths(`${SHARED_REGISTRY_HOST}/red`))
+    for (const path of [...documents, ...documents]) await mirror.request(path, withTestToken('red'))
     expect(await use(documents.map((path) => path.replace('/red/', `/red/${segment}/`)))).toBe('403 LINK_INVALID')
-    const page = mirror.request(`/providers/${HOST}/${segment}/`, { headers: { accept: 'text/html' } })
-    expect(await resultOf(page)).toBe('404 ROUTE_NOT_FOUND')
+    const page = mirror.request(`/providers/${SHARED_REGISTRY_HOST}/${segment}/`, { headers: { accept: 'text/html' } })
+    expect(await getStatusAndErrorCode(page)).toBe('404 ROUTE_NOT_FOUND')
   })
 
   test('a signed link expires after an hour', async () => {
@@ -91,37 +102,40 @@ describe('signed download links', () => {
     await using own = await startMirror({
       origin,
       now: clock.now,
-      config: { ...twoTeams(), freshness: { versions: '1d' } },
+      config: { ...twoTeamsConfig(), freshness: { versions: '1d' } },
     })
-    for (let round = 0; round < 3; round++) await linksOf(own, `${HOST}/red`, as('red'))
+    for (let round = 0; round < 3; round++)
+      await fetchDownloadLinks(own, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red'))
     clock.advance(2 * 3_600_000)
-    expect(await use(Object.values(await linksOf(own, `${HOST}/red`, as('red'))), own)).toBe('200')
+    expect(
+      await use(Object.values(await fetchDownloadLinks(own, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red'))), own),
+    ).toBe('200')
   })
 
   test.each([
-    ['is revoked', tokenEntry('red', { revoked: true }), '401 TOKEN_REVOKED'],
+    ['is revoked', createTokenConfig('red', { revoked: true }), '401 TOKEN_REVOKED'],
     ['is removed', undefined, '403 LINK_INVALID'],
-    ['is replaced under the same name', tokenEntry('new'), '403 LINK_INVALID'],
-    ['gets another policy', tokenEntry('red', { policy: 'blue' }), '404 VERSION_NOT_FOUND'],
+    ['is replaced under the same name', createTokenConfig('new'), '403 LINK_INVALID'],
+    ['gets another policy', createTokenConfig('red', { policy: 'blue' }), '404 VERSION_NOT_FOUND'],
   ])('a signed link stops working when its token %s', async (_, red, result) => {
-    await mirror.reload(twoTeams({ tokens: { red } }))
+    await mirror.reload(twoTeamsConfig({ tokens: { red } }))
     expect(await use()).toBe(result)
   })
 
   test('a signed link survives a key rotation for as long as the old key is listed', async () => {
-    await getLinks(twoTeams({ linkKey: OLD_KEY }))
+    await getLinks(twoTeamsConfig({ linkKey: OLD_KEY }))
     const old = links
-    await getLinks(twoTeams({ linkKey: [NEW_KEY, OLD_KEY] }))
+    await getLinks(twoTeamsConfig({ linkKey: [NEW_KEY, OLD_KEY] }))
     expect(await use(old)).toBe('200')
-    await mirror.reload(twoTeams({ linkKey: NEW_KEY }))
+    await mirror.reload(twoTeamsConfig({ linkKey: NEW_KEY }))
     expect([await use(old), await use()]).toEqual(['403 LINK_INVALID', '200'])
   })
 
   test('a signed link works at a second mirror only if that mirror has the same key', async () => {
-    await using second = await startMirror({ origin, now: clock.now, config: twoTeams({ linkKey: OLD_KEY }) })
-    await linksOf(second, `${HOST}/red`, as('red'))
+    await using second = await startMirror({ origin, now: clock.now, config: twoTeamsConfig({ linkKey: OLD_KEY }) })
+    await fetchDownloadLinks(second, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red'))
     expect(await use(links, second)).toBe('403 LINK_INVALID')
-    await getLinks(twoTeams({ linkKey: OLD_KEY }))
+    await getLinks(twoTeamsConfig({ linkKey: OLD_KEY }))
     expect(await use(links, second)).toBe('200')
   })
 })

@@ -2,19 +2,28 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
-import { AUDIENCE, ISSUER, IssuerKey } from './issuer.ts'
-import { HOST, ISSUER_HOST, startTeamsOrigin } from './two-teams.ts'
+import { TEST_ISSUER_URL, TEST_JWT_AUDIENCE, TestJwtSigningKey } from './issuer.ts'
+import { ISSUER_HOST, SHARED_REGISTRY_HOST, startTwoTeamsOrigin } from './two-teams.ts'
 
 const HOUR = 3_600_000
 const PERSON = { sub: 'kim', groups: ['contractors'], tid: 'acme' }
 const MATCHING = [{ groups: 'contractors' }, { sub: 'kim' }, { tid: 'acme' }, { tid: 'acme', groups: '**' }]
 const NOT_MATCHING = [{ sub: 'lee' }, { groups: 'staff' }]
 const NAMESPACES = { nothing: [], red: ['red'], both: ['red', 'blue'] }
-const policies = { nothing: {}, red: { providers: { include: [`${HOST}/red/*`] } }, both: { providers: {} } }
-const [key, nextKey, thirdKey, clusterKey] = [new IssuerKey(), new IssuerKey(), new IssuerKey(), new IssuerKey()]
+const policies = {
+  nothing: {},
+  red: { providers: { include: [`${SHARED_REGISTRY_HOST}/red/*`] } },
+  both: { providers: {} },
+}
+const [key, nextKey, thirdKey, clusterKey] = [
+  new TestJwtSigningKey(),
+  new TestJwtSigningKey(),
+  new TestJwtSigningKey(),
+  new TestJwtSigningKey(),
+]
 
 const identities = fc.record({
   // `cluster` has the same issuer name, but other keys.
@@ -53,7 +62,7 @@ const REJECTED: Outcome = { who: 'error', access: [] }
 
 interface Fault {
   readonly claims?: object
-  readonly key?: IssuerKey
+  readonly key?: TestJwtSigningKey
   /** Makes the provider issue a JWT as the access token too, with this fault. */
   readonly accessToken?: Fault
   readonly clockMs?: number
@@ -71,9 +80,9 @@ const FAULTS: Record<string, Fault> = {
   'no tenant': { claims: { tid: undefined }, mayBecome: 'a later identity' },
   'no subject': { claims: { sub: undefined }, mayBecome: 'a later identity' },
   'no expiry': { claims: { exp: undefined } },
-  'audience without slash': { claims: { aud: AUDIENCE.slice(0, -1) } },
+  'audience without slash': { claims: { aud: TEST_JWT_AUDIENCE.slice(0, -1) } },
   'another audience': { claims: { aud: 'sts.example.test' }, mayBecome: 'anonymous' },
-  'another issuer': { claims: { iss: `${ISSUER}/v1` }, mayBecome: 'anonymous' },
+  'another issuer': { claims: { iss: `${TEST_ISSUER_URL}/v1` }, mayBecome: 'anonymous' },
   'no issuer': { claims: { iss: undefined }, mayBecome: 'anonymous' },
   'clock behind': { clockMs: -HOUR },
   'clock ahead': { clockMs: 2 * HOUR },
@@ -81,15 +90,15 @@ const FAULTS: Record<string, Fault> = {
 
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 let aheadMs = 0
 /** Each setup has its own issuer, so that the mirror starts without keys. */
 let tenant = 0
-const issuer = () => `${ISSUER}/${tenant}`
+const issuer = () => `${TEST_ISSUER_URL}/${tenant}`
 const base = { listen: { port: 0, tls: 'off' }, upstream: { retries: 0 }, log: { format: 'json', level: 'error' } }
 
 beforeAll(async () => {
-  origin = opened.use(await startTeamsOrigin(['1.0.0']))
+  origin = opened.use(await startTwoTeamsOrigin(['1.0.0']))
   mirror = opened.use(await startMirror({ origin, config: base, now: () => Date.now() + aheadMs }))
   await writeFile(join(mirror.directory, 'keys.json'), JSON.stringify(key.keySet))
 })
@@ -100,7 +109,7 @@ function serve(path: string, body: object): void {
 }
 
 /** The source named `down` serves no keys. */
-function publish(keys: IssuerKey[], down?: string): void {
+function publish(keys: TestJwtSigningKey[], down?: string): void {
   for (const [source, own] of Object.entries({ discovery: keys, url: keys, cluster: [clusterKey] }))
     serve(source, source === down ? {} : { keys: own.flatMap(({ keySet }) => Object(keySet).keys) })
 }
@@ -120,7 +129,7 @@ async function configure({ identities: all, anonymous, strictAccess }: Setup): P
     ...rest,
     name: `id${index}`,
     issuer: issuer(),
-    audience: AUDIENCE,
+    audience: TEST_JWT_AUDIENCE,
     address: origin.address,
     caFile: omitsCa && all.findLastIndex((each) => each.source === source) > index ? undefined : 'origin-ca.pem',
     keys: source === 'file' ? 'keys.json' : undefined,
@@ -224,7 +233,7 @@ async function injectEachFault(setup: Setup): Promise<void> {
     { claims: { aud: 'account', groups: ['staff'] } },
     { claims: { aud: issuer(), groups: ['staff'] }, key: thirdKey },
     { claims: { iss: 'https://sts.example.test/', groups: ['staff'] } },
-    { claims: { aud: AUDIENCE.slice(0, -1) } },
+    { claims: { aud: TEST_JWT_AUDIENCE.slice(0, -1) } },
   ])
     expect(await observe(setup.browser, { accessToken }), JSON.stringify(accessToken.claims)).toEqual(
       predict(setup, setup.browser),

@@ -2,27 +2,39 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { JOB_SYSTEMS } from '../../../src/terraform/protocol/job-system.ts'
-import { GitRepository } from '../../fixtures/git-source-fixture.ts'
+import { CI_SYSTEMS } from '../../../src/terraform/protocol/job-system.ts'
+import { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { CLIENT, createWorkspace, terraformAvailable, type WorkspaceOptions } from '../../fixtures/terraform-cli.ts'
-import { codeBlocksIn } from '../ui/page-text.ts'
-import { IssuerKey, identityEntry } from './issuer.ts'
-import { JobRunner } from './job-runner.ts'
-import { as, HOST, startTeamsOrigin, tokenEntry, tokenOf, twoTeams } from './two-teams.ts'
+import {
+  CLIENT_UNDER_TEST,
+  createWorkspace,
+  type TerraformWorkspaceOptions,
+  terraformAvailable,
+} from '../../fixtures/terraform-cli.ts'
+import { extractCodeBlocks } from '../ui/page-text.ts'
+import { createIdentityConfig, TestJwtSigningKey } from './issuer.ts'
+import { FakeCiRunner } from './job-runner.ts'
+import {
+  createTokenConfig,
+  getTestToken,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+  withTestToken,
+} from './two-teams.ts'
 
-const TOKEN = tokenOf('all')
-const MODULE = `${HOST}/red/net/aws`
-const REPOSITORY = `git::https://${HOST}/git/red/net.git?ref=v1.0.0`
-const providers = { widget: { source: `${HOST}/red/widget` } }
+const TOKEN = getTestToken('all')
+const MODULE = `${SHARED_REGISTRY_HOST}/red/net/aws`
+const REPOSITORY = `git::https://${SHARED_REGISTRY_HOST}/git/red/net.git?ref=v1.0.0`
+const providers = { widget: { source: `${SHARED_REGISTRY_HOST}/red/widget` } }
 const opened = new AsyncDisposableStack()
 let mirror: TestMirror
-let runners: Record<'--token' | '--jwt', JobRunner>
+let runners: Record<'--token' | '--jwt', FakeCiRunner>
 
 async function printRaw(...args: string[]): Promise<string> {
-  const client = CLIENT?.product === 'OpenTofu' ? 'tofu' : 'terraform'
+  const client = CLIENT_UNDER_TEST?.product === 'OpenTofu' ? 'tofu' : 'terraform'
   const usual = ['--config', join(mirror.directory, 'config.yaml'), '--base-url', mirror.url, '--for', client]
   const { code, stdout, stderr } = await runCommand(['client-config', ...usual, ...args], { TERRAMIRROR_TOKEN: '' })
   expect(code, stderr).toBe(0)
@@ -34,7 +46,7 @@ async function print(...args: string[]): Promise<string> {
 }
 
 /** Installs a provider and these modules, all of which are hidden from anonymous callers. Returns the output. */
-async function install(options: Partial<WorkspaceOptions>, modules: string[]): Promise<string> {
+async function install(options: Partial<TerraformWorkspaceOptions>, modules: string[]): Promise<string> {
   await using workspace = await createWorkspace({ providers, cliConfig: '', ...options })
   const calls = modules.map((source, index) => `module "m${index}" {\n  source = "${source}"\n}\n`)
   await writeFile(join(workspace.dir, 'modules.tf'), calls.join(''))
@@ -47,24 +59,24 @@ async function install(options: Partial<WorkspaceOptions>, modules: string[]): P
   return output
 }
 
-describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, run with the real client', () => {
+describe.runIf(terraformAvailable() && findGitHttpBackend())('client-config output, run with the real client', () => {
   beforeAll(async () => {
-    const origin = opened.use(await startTeamsOrigin(['1.0.0']))
-    const key = new IssuerKey().publishAt(origin)
-    const repository = opened.use(await GitRepository.create())
+    const origin = opened.use(await startTwoTeamsOrigin(['1.0.0']))
+    const key = new TestJwtSigningKey().publishAt(origin)
+    const repository = opened.use(await TestGitRepository.create())
     await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
     origin.serveGit('red/net', repository)
-    const identities = [identityEntry(origin, { policy: undefined, audience: 'api://mirror?a=1&b=$c' })]
+    const identities = [createIdentityConfig(origin, { policy: undefined, audience: 'api://mirror?a=1&b=$c' })]
     const config = {
-      ...twoTeams({ anonymous: 'public', identities, tokens: { all: tokenEntry('all') } }),
-      git: { [HOST]: { include: ['git/red/*'], address: origin.address } },
-      hosts: { [HOST]: { caFile: './origin-ca.pem' } },
+      ...twoTeamsConfig({ anonymous: 'public', identities, tokens: { all: createTokenConfig('all') } }),
+      git: { [SHARED_REGISTRY_HOST]: { include: ['git/red/*'], address: origin.address } },
+      hosts: { [SHARED_REGISTRY_HOST]: { caFile: './origin-ca.pem' } },
     }
     mirror = opened.use(await startMirror({ origin, config }))
     const parts = { directory: mirror.directory, issueJwt: (aud: string) => key.jwt({ aud }) }
     runners = {
-      '--token': opened.use(await JobRunner.start({ ...parts, secret: TOKEN })),
-      '--jwt': opened.use(await JobRunner.start(parts)),
+      '--token': opened.use(await FakeCiRunner.start({ ...parts, secret: TOKEN })),
+      '--jwt': opened.use(await FakeCiRunner.start(parts)),
     }
   })
   afterAll(() => opened.disposeAsync())
@@ -77,7 +89,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
     },
   )
 
-  describe.each(JOB_SYSTEMS)('the configuration for %s', (system) => {
+  describe.each(CI_SYSTEMS)('the configuration for %s', (system) => {
     test.each(['--token', '--jwt'] as const)(
       'the CI job printed for %s installs providers and modules, and logs no secret',
       async (flag) => {
@@ -92,7 +104,9 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
       const runner = runners['--token']
       const printed = parse(await print('--git', system, '--token'))
       const env = { ...runner.env, ...runner.expand(system, (printed[0] ?? printed).env) }
-      const gitlabJob = stringify({ init: { script: [printed.before_script?.[0], `${CLIENT?.program} init`] } })
+      const gitlabJob = stringify({
+        init: { script: [printed.before_script?.[0], `${CLIENT_UNDER_TEST?.program} init`] },
+      })
       const job = system === 'gitlab' ? await runner.prepare(system, gitlabJob) : { env }
       await install({ ...job, providers: {} }, [REPOSITORY])
       expect(mirror.logLines.filter(({ status }) => status === 401)).toEqual([])
@@ -107,7 +121,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
 
   test('a CI job without credentials installs only public providers', async () => {
     const job = await runners['--token'].prepare('gitlab', await print('--job', 'gitlab'))
-    await install({ ...job, providers: { widget: { source: `${HOST}/acme/widget` } } }, [])
+    await install({ ...job, providers: { widget: { source: `${SHARED_REGISTRY_HOST}/acme/widget` } } }, [])
     await expect(install(job, [])).rejects.toThrow(/red\/widget/)
   })
 
@@ -117,9 +131,9 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
   })
 
   test("the setup page shows the same snippets as client-config, and never the visitor's token", async () => {
-    const page = (await mirror.request('/', as('all'))).body.toString()
-    const shown = codeBlocksIn(page).map(({ code }) => code)
-    const jobs = JOB_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))
+    const page = (await mirror.request('/', withTestToken('all'))).body.toString()
+    const shown = extractCodeBlocks(page).map(({ code }) => code)
+    const jobs = CI_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))
     for (const form of [[], ['--direct']]) {
       for (const args of [['--token'], ...jobs]) expect(shown).toContain(await printRaw(...args, ...form))
     }

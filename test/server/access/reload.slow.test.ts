@@ -3,63 +3,65 @@ import { Agent, get } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { prepareFolder, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { prepareMirrorDirectory, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
-import { identityEntry } from './issuer.ts'
+import { createIdentityConfig } from './issuer.ts'
 import {
-  as,
-  documentsOf,
-  HOST,
-  linksOf,
-  resultOf,
-  startTeamsOrigin,
-  tokenEntry,
-  tokenOf,
-  twoTeams,
+  createTokenConfig,
+  fetchDownloadLinks,
+  getMetadataPaths,
+  getStatusAndErrorCode,
+  getTestToken,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+  withTestToken,
 } from './two-teams.ts'
 
-const { index } = documentsOf(`${HOST}/red`)
-const withoutRed = twoTeams({ tokens: { red: undefined } })
+const { index } = getMetadataPaths(`${SHARED_REGISTRY_HOST}/red`)
+const withoutRed = twoTeamsConfig({ tokens: { red: undefined } })
 let origin: TestOrigin
 
 beforeAll(async () => {
-  origin = await startTeamsOrigin()
+  origin = await startTwoTeamsOrigin()
 })
 afterAll(() => origin[Symbol.asyncDispose]())
 beforeEach(() => origin.reset())
 
 describe('the server process', () => {
   test('reloads a changed configuration file, even after a symlink swap, and never logs the link key', async () => {
-    await using mirror = await spawnMirror({ origin, config: twoTeams({ linkKey: 'planted'.repeat(5) }) })
+    await using mirror = await spawnMirror({ origin, config: twoTeamsConfig({ linkKey: 'planted'.repeat(5) }) })
     const { directory } = mirror
     const file = join(directory, 'config.yaml')
     await writeFile(`${file}.first`, await readFile(file))
-    await prepareFolder({ origin, directory, config: withoutRed })
-    await expect.poll(() => resultOf(mirror.request(index, as('red')))).toBe('401 TOKEN_UNKNOWN')
+    await prepareMirrorDirectory({ origin, directory, config: withoutRed })
+    await expect
+      .poll(() => getStatusAndErrorCode(mirror.request(index, withTestToken('red'))))
+      .toBe('401 TOKEN_UNKNOWN')
     await symlink(`${file}.first`, `${file}.link`)
     await rename(`${file}.link`, file)
-    await expect.poll(() => resultOf(mirror.request(index, as('red')))).toBe('200')
+    await expect.poll(() => getStatusAndErrorCode(mirror.request(index, withTestToken('red')))).toBe('200')
     expect(mirror.logText).not.toContain('planted')
   })
 
   test('keeps requiring auth if the configuration file is deleted, or loses auth without a SIGHUP', async () => {
-    await using mirror = await spawnMirror({ origin, config: twoTeams() })
+    await using mirror = await spawnMirror({ origin, config: twoTeamsConfig() })
     await rm(join(mirror.directory, 'config.yaml'))
     mirror.child.kill('SIGHUP')
     await expect.poll(() => mirror.logText).toContain('cannot be read')
-    await prepareFolder({ origin, directory: mirror.directory })
+    await prepareMirrorDirectory({ origin, directory: mirror.directory })
     await expect.poll(() => mirror.logText).toContain('no longer has the section')
     expect((await mirror.request(index)).status).toBe(401)
     mirror.child.kill('SIGHUP')
-    await expect.poll(() => resultOf(mirror.request(index))).toBe('200')
+    await expect.poll(() => getStatusAndErrorCode(mirror.request(index))).toBe('200')
   })
 
   test('drops auth without SIGHUP if a YAML end marker shows that the configuration file is complete', async () => {
-    await using mirror = await spawnMirror({ origin, config: twoTeams() })
-    await prepareFolder({ origin, directory: mirror.directory })
+    await using mirror = await spawnMirror({ origin, config: twoTeamsConfig() })
+    await prepareMirrorDirectory({ origin, directory: mirror.directory })
     await writeFile(join(mirror.directory, 'config.yaml'), '\n...\n', { flag: 'a' })
-    await expect.poll(() => resultOf(mirror.request(index))).toBe('200')
+    await expect.poll(() => getStatusAndErrorCode(mirror.request(index))).toBe('200')
   })
 })
 
@@ -69,29 +71,29 @@ describe('a configuration reload', () => {
     ['upstream.caFile', () => ({ ...withoutRed, upstream: { caFile: './missing' } })],
     [
       'auth.identities[0].keys',
-      () => ({ ...withoutRed, auth: { identities: [identityEntry(origin, { keys: './missing' })] } }),
+      () => ({ ...withoutRed, auth: { identities: [createIdentityConfig(origin, { keys: './missing' })] } }),
     ],
   ])('applies no change if %s is invalid, and logs the error', async (key, config) => {
-    await using mirror = await startMirror({ origin, config: twoTeams() })
+    await using mirror = await startMirror({ origin, config: twoTeamsConfig() })
     await mirror.reload(config())
-    expect(await resultOf(mirror.request(index, as('red')))).toBe('200')
+    expect(await getStatusAndErrorCode(mirror.request(index, withTestToken('red')))).toBe('200')
     expect(mirror.logLines.find(({ level }) => level === 'error')).toMatchObject({ err: { key } })
-    expect((await askAdmin(mirror, '//metrics')).text).toContain('terramirror_config_last_reload_successful 0\n')
+    expect((await requestAdmin(mirror, '//metrics')).text).toContain('terramirror_config_last_reload_successful 0\n')
   })
 
   test("warns about settings that need a restart, and still applies a token's removal", async () => {
-    await using mirror = await startMirror({ origin, config: twoTeams() })
+    await using mirror = await startMirror({ origin, config: twoTeamsConfig() })
     await mirror.reload({ ...withoutRed, mode: 'sealed', listen: { port: 0, tls: 'off' } })
     expect(mirror.logLines.find((line) => 'keys' in line)).toMatchObject({
       level: 'warn',
       keys: ['listen.tls', 'mode'],
     })
-    expect((await mirror.request(index, as('red'))).status).toBe(401)
+    expect((await mirror.request(index, withTestToken('red'))).status).toBe(401)
   })
 
   test.each([
-    [twoTeams(), 401],
-    [twoTeams({ anonymous: 'public' }), 404],
+    [twoTeamsConfig(), 401],
+    [twoTeamsConfig({ anonymous: 'public' }), 404],
   ])('stops serving cached fast-path responses to anonymous callers who lost access (%#)', async (config, status) => {
     await using mirror = await startMirror({ origin })
     const requestIndex = () => mirror.request(index, { headers: { connection: 'keep-alive' } })
@@ -103,29 +105,31 @@ describe('a configuration reload', () => {
   test('applies new admin tokens, origins and origin tokens, while a running download finishes', async () => {
     await using mirror = await startMirror({ origin })
     const slow = origin.fault({ kind: 'archive' }, { delayMs: 1_000 })
-    const download = resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
+    const download = getStatusAndErrorCode(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
     await expect.poll(() => slow.hitCount).toBe(1)
     await mirror.reload({
-      origins: { [HOST]: { token: 'rotated' }, 'new.example.test': { address: origin.address } },
-      admin: { tokens: { ada: tokenEntry('ada', { role: 'read' }) } },
+      origins: { [SHARED_REGISTRY_HOST]: { token: 'rotated' }, 'new.example.test': { address: origin.address } },
+      admin: { tokens: { ada: createTokenConfig('ada', { role: 'read' }) } },
     })
     expect([await download, slow.hitCount]).toEqual(['200', 1])
     await mirror.index('blue/widget')
     expect(origin.requests.find(({ key }) => key === 'versions blue/widget')?.headers.authorization).toBe(
       'Bearer rotated',
     )
-    expect((await askAdmin(mirror, '/origins', { token: tokenOf('ada') })).text).toContain('new.example.test')
-    expect(await resultOf(mirror.index('new.example.test/a/b'))).toBe('502 UPSTREAM_TLS')
+    expect((await requestAdmin(mirror, '/origins', { token: getTestToken('ada') })).text).toContain('new.example.test')
+    expect(await getStatusAndErrorCode(mirror.index('new.example.test/a/b'))).toBe('502 UPSTREAM_TLS')
     await mirror.reload({})
-    expect(await resultOf(mirror.index('new.example.test/a/b'))).toBe('404 ORIGIN_NOT_ALLOWED')
+    expect(await getStatusAndErrorCode(mirror.index('new.example.test/a/b'))).toBe('404 ORIGIN_NOT_ALLOWED')
   })
 
   test('replaces the main admin token, and restores the stored token when the setting is removed', async () => {
     await using mirror = await startMirror({ origin })
     const stored = (await readFile(join(mirror.dataDir, 'state/admin-token'), 'utf8')).trim()
     const statuses = () =>
-      Promise.all([stored, tokenOf('main')].map(async (token) => (await askAdmin(mirror, '/stats', { token })).status))
-    await mirror.reload({ admin: { token: tokenOf('main') } })
+      Promise.all(
+        [stored, getTestToken('main')].map(async (token) => (await requestAdmin(mirror, '/stats', { token })).status),
+      )
+    await mirror.reload({ admin: { token: getTestToken('main') } })
     expect(await statuses()).toEqual([401, 200])
     await mirror.reload({})
     expect(await statuses()).toEqual([200, 401])
@@ -133,7 +137,7 @@ describe('a configuration reload', () => {
 
   test('applies a new archive size limit, version list freshness and user agent', async () => {
     await using mirror = await startMirror({ origin, config: { archives: { maxArchiveSize: '10B' } } })
-    const download = () => resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
+    const download = () => getStatusAndErrorCode(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
     expect(await download()).toContain('UPSTREAM_TOO_LARGE')
     await mirror.reload({})
     expect(await download()).toBe('200')
@@ -150,28 +154,33 @@ describe('a configuration reload', () => {
     const clients = [...Array(200).keys()]
     // The policies swap their names each time: tokens of one state with policies of another would mix the teams.
     const configOf = (round: number) => ({
-      policies: { [`p${round % 2}`]: twoTeams().policies.red, [`p${(round + 1) % 2}`]: twoTeams().policies.blue },
+      policies: {
+        [`p${round % 2}`]: twoTeamsConfig().policies.red,
+        [`p${(round + 1) % 2}`]: twoTeamsConfig().policies.blue,
+      },
       auth: {
         tokens: Object.fromEntries(
-          clients.map((n) => [`c${n}`, tokenEntry(`c${n}`, { policy: `p${(round + n) % 2}` })]),
+          clients.map((n) => [`c${n}`, createTokenConfig(`c${n}`, { policy: `p${(round + n) % 2}` })]),
         ),
       },
     })
     await using mirror = await startMirror({ origin, config: configOf(0) })
-    for (const n of [0, 1]) await mirror.request((await linksOf(mirror, `${HOST}/${teamOf(n)}`, as(`c${n}`))).archive)
+    for (const n of [0, 1])
+      await mirror.request(
+        (await fetchDownloadLinks(mirror, `${SHARED_REGISTRY_HOST}/${teamOf(n)}`, withTestToken(`c${n}`))).archive,
+      )
     using stack = new DisposableStack()
     const agent = stack.adopt(new Agent({ keepAlive: true, ca: mirror.caPem }), (each) => each.destroy())
     const read = (path: string, headers = {}) =>
       new Promise<string>((resolve, reject) => {
-        get(`${mirror.baseUrl}${HOST}/${path}`, { agent, headers }, (response) => resolve(text(response))).on(
-          'error',
-          reject,
-        )
+        get(`${mirror.baseUrl}${SHARED_REGISTRY_HOST}/${path}`, { agent, headers }, (response) =>
+          resolve(text(response)),
+        ).on('error', reject)
       })
     let round = 0
     const requesting = clients.map(async (n) => {
       while (round < 5) {
-        const { headers } = as(`c${n}`)
+        const { headers } = withTestToken(`c${n}`)
         const { url } = JSON.parse(await read(`${teamOf(n)}/widget/1.0.0.json`, headers)).archives.linux_amd64
         expect(url).toContain(`/~c${n}.`)
         expect(await read(`${teamOf(n)}/widget/${url}`)).toMatch(/^PK/)

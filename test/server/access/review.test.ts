@@ -1,20 +1,30 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
-import { as, HOST, operate, startTeamsOrigin, twoTeams } from './two-teams.ts'
+import {
+  runOperatorCommand,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+  withTestToken,
+} from './two-teams.ts'
 
 const DAY = 86_400_000
 const opened = new AsyncDisposableStack()
 const clock = new TestClock()
 const publishedAt = Date.now() + 10 * DAY
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 
 beforeAll(async () => {
-  const origin = opened.use(await startTeamsOrigin())
-  origin.page(HOST, '/v1/providers/red/widget/1.1.0', jsonReply(200, { published_at: new Date(publishedAt) }))
-  const { auth, policies } = twoTeams()
+  const origin = opened.use(await startTwoTeamsOrigin())
+  origin.page(
+    SHARED_REGISTRY_HOST,
+    '/v1/providers/red/widget/1.1.0',
+    jsonReply(200, { published_at: new Date(publishedAt) }),
+  )
+  const { auth, policies } = twoTeamsConfig()
   const policy = { enforce: false, versions: { '*/acme/*': '>= 1.1' } }
   const config = {
     auth,
@@ -24,18 +34,18 @@ beforeAll(async () => {
       red: { ...policies.red, minimumAge: '3d' },
       strict: { providers: {}, versions: { '*/red/*': '> 9' } },
     },
-    defaultOrigin: HOST,
+    defaultOrigin: SHARED_REGISTRY_HOST,
   }
   mirror = opened.use(await startMirror({ origin, now: clock.now, config }))
-  await mirror.archive('blue/widget', '1.0.0', 'linux_amd64', as('blue'))
+  await mirror.archive('blue/widget', '1.0.0', 'linux_amd64', withTestToken('blue'))
   clock.advance(10 * DAY)
   for (const platform of ['linux_amd64', 'linux_arm64'])
-    await mirror.archive('acme/widget', '1.0.0', platform, as('red'))
-  await mirror.version('red/widget', '1.1.0', as('red'))
+    await mirror.archive('acme/widget', '1.0.0', platform, withTestToken('red'))
+  await mirror.version('red/widget', '1.1.0', withTestToken('red'))
 })
 afterAll(() => opened.disposeAsync())
 
-const run = (...args: string[]) => operate(mirror, ...args)
+const run = (...args: string[]) => runOperatorCommand(mirror, ...args)
 
 describe('terramirror explain --policy', () => {
   const day = new Date(publishedAt + 3 * DAY).toISOString()
@@ -51,18 +61,18 @@ describe('terramirror explain --policy', () => {
 
   test('names the policy rule that hides a provider', async () => {
     expect(await run('explain', 'red/widget', '--policy', 'blue')).toContain(
-      `is hidden by policies.blue.providers: no pattern includes it (${HOST}/acme/*, ${HOST}/blue/*)`,
+      `is hidden by policies.blue.providers: no pattern includes it (${SHARED_REGISTRY_HOST}/acme/*, ${SHARED_REGISTRY_HOST}/blue/*)`,
     )
   })
 
   test('reports when a policy hides every version', async () => {
-    const { summary, findings } = (await askAdmin(mirror, '/explain?address=red/widget&policy=strict')).json
+    const { summary, findings } = (await requestAdmin(mirror, '/explain?address=red/widget&policy=strict')).json
     expect([summary, findings[0].verdict]).toEqual([expect.stringMatching(/^Every version .* is hidden/), 'hidden'])
   })
 
   test('lists the versions that pass minimumAge only because their date is unknown', async () => {
-    await mirror.request(`/v1/modules/${HOST}/red/net/aws/versions`, as('red'))
-    const explain = async (query: string) => (await askAdmin(mirror, `/explain?address=${query}`)).text
+    await mirror.request(`/v1/modules/${SHARED_REGISTRY_HOST}/red/net/aws/versions`, withTestToken('red'))
+    const explain = async (query: string) => (await requestAdmin(mirror, `/explain?address=${query}`)).text
     expect(await explain('red/net/aws&policy=red')).toContain('No date is known for 1.0.0, 1.1.0.')
     expect(await explain('red/net/aws&policy=red&version=1.1.0')).toContain('No date is known for 1.1.0.')
     expect(await explain('red/net/aws')).not.toContain('No date')
@@ -89,14 +99,17 @@ describe('terramirror policy', () => {
   })
 
   test('paginates the policy report', async () => {
-    const { next } = (await askAdmin(mirror, '/policy?policy=red&limit=1')).json
-    const second = (await askAdmin(mirror, `/policy?policy=red&limit=1&cursor=${next}`)).json
-    expect(second).toMatchObject({ items: [{ item: `${HOST}/red/widget 1.1.0`, enforced: true }], next: null })
+    const { next } = (await requestAdmin(mirror, '/policy?policy=red&limit=1')).json
+    const second = (await requestAdmin(mirror, `/policy?policy=red&limit=1&cursor=${next}`)).json
+    expect(second).toMatchObject({
+      items: [{ item: `${SHARED_REGISTRY_HOST}/red/widget 1.1.0`, enforced: true }],
+      next: null,
+    })
   })
 })
 
 test('warm fetches a provider that the global policy hides, and reports that it is hidden', async () => {
-  await mirror.reload({ policy: { providers: { exclude: ['*/blue/*'] } }, defaultOrigin: HOST })
+  await mirror.reload({ policy: { providers: { exclude: ['*/blue/*'] } }, defaultOrigin: SHARED_REGISTRY_HOST })
   expect(await run('warm', 'blue/widget', '--dry-run')).toMatch(/fetch .* it is hidden by policy.providers/)
   expect(await run('warm', 'blue/widget')).toMatch(/1.1.0 linux_amd64: fetched: it is hidden by policy.providers/)
 })
@@ -105,7 +118,7 @@ test.each([
   ['minimumAge', { minimumAge: '3d' }],
   ['versions', { versions: { '*/red/*': '< 1.1' } }],
 ])('warm chooses the version that clients get under policy.%s, unless only a hidden one matches', async (_, policy) => {
-  await mirror.reload({ policy, defaultOrigin: HOST })
+  await mirror.reload({ policy, defaultOrigin: SHARED_REGISTRY_HOST })
   const output = await run('warm', 'red/widget@~> 1.0')
   expect(output).toContain('red/widget 1.0.0 linux_amd64')
   expect(output).not.toContain('1.1.0')
@@ -113,6 +126,6 @@ test.each([
 })
 
 test('warm chooses the newest module version that the policy allows', async () => {
-  await mirror.reload({ policy: { versions: { '*/red/net/aws': '< 1.1' } }, defaultOrigin: HOST })
+  await mirror.reload({ policy: { versions: { '*/red/net/aws': '< 1.1' } }, defaultOrigin: SHARED_REGISTRY_HOST })
   expect(await run('warm', '--module', 'red/net/aws', '--dry-run')).toContain('red/net/aws 1.0.0')
 })

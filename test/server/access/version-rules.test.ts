@@ -1,12 +1,19 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type LocalMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { askModule, askModuleVersions } from '../../fixtures/module-client.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { requestModuleDownload, requestModuleVersions } from '../../fixtures/module-client.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
-import type { Publication } from '../../fixtures/origin/release.ts'
+import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import type { PublishProviderOptions } from '../../fixtures/origin/release.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
-import { as, HOST, operate, resultOf, startTeamsOrigin, twoTeams } from './two-teams.ts'
+import {
+  getStatusAndErrorCode,
+  runOperatorCommand,
+  SHARED_REGISTRY_HOST,
+  startTwoTeamsOrigin,
+  twoTeamsConfig,
+  withTestToken,
+} from './two-teams.ts'
 
 const [HOUR, DAY] = [3_600_000, 86_400_000]
 const ago = (days: number) => new Date(Date.now() - days * DAY)
@@ -14,24 +21,24 @@ let origin: TestOrigin
 let clock: TestClock
 
 beforeEach(async () => {
-  origin = await startTeamsOrigin([])
+  origin = await startTwoTeamsOrigin([])
   clock = new TestClock()
   await publish('1.0.0')
 })
 afterEach(() => origin[Symbol.asyncDispose]())
 
-async function publish(version: string, more: Partial<Publication> = {}): Promise<void> {
+async function publish(version: string, more: Partial<PublishProviderOptions> = {}): Promise<void> {
   await origin.publish({ provider: 'acme/widget', version, platforms: ['linux_amd64'], signedAt: ago(30), ...more })
   origin.publishModule({ module: 'acme/net/aws', version, location: '/files/net.zip' })
 }
 
 function setDate(version: string, date: Date): void {
   for (const base of ['providers/acme/widget', 'modules/acme/net/aws']) {
-    origin.page(HOST, `/v1/${base}/${version}`, jsonReply(200, { published_at: date.toISOString() }))
+    origin.page(SHARED_REGISTRY_HOST, `/v1/${base}/${version}`, jsonReply(200, { published_at: date.toISOString() }))
   }
 }
 
-function start(policy: object | undefined, more: object = {}): Promise<LocalMirror> {
+function start(policy: object | undefined, more: object = {}): Promise<InProcessTestMirror> {
   return startMirror({ origin, now: clock.now, config: { policy, upstream: { retries: 0 }, ...more } })
 }
 
@@ -39,12 +46,13 @@ function start(policy: object | undefined, more: object = {}): Promise<LocalMirr
 async function expectLists(mirror: TestMirror, providers: string[], modules = providers): Promise<void> {
   const lists = async () => [
     Object.keys((await mirror.index('acme/widget')).json().versions ?? {}),
-    (await askModuleVersions(mirror, 'acme/net/aws')).body.toString().match(/\d+\.\d+\.\d+/g),
+    (await requestModuleVersions(mirror, 'acme/net/aws')).body.toString().match(/\d+\.\d+\.\d+/g),
   ]
   await expect.poll(lists).toEqual([providers, modules])
 }
 
-const archive = (mirror: TestMirror, version: string) => resultOf(mirror.archive('acme/widget', version, 'linux_amd64'))
+const archive = (mirror: TestMirror, version: string) =>
+  getStatusAndErrorCode(mirror.archive('acme/widget', version, 'linux_amd64'))
 
 describe('a minimumAge of three days', () => {
   const policy = { minimumAge: '3d' }
@@ -55,7 +63,9 @@ describe('a minimumAge of three days', () => {
     await publish('1.1.0')
     clock.advance(10_000)
     expect(await archive(mirror, '1.1.0')).toBe('404 VERSION_NOT_FOUND')
-    expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.1.0'))).toBe('404 VERSION_NOT_FOUND')
+    expect(await getStatusAndErrorCode(requestModuleDownload(mirror, 'acme/net/aws', '1.1.0'))).toBe(
+      '404 VERSION_NOT_FOUND',
+    )
     clock.advance(3 * DAY - HOUR)
     await mirror.restart()
     await expectLists(mirror, ['1.0.0'])
@@ -71,9 +81,9 @@ describe('a minimumAge of three days', () => {
     await using mirror = await start(policy, { freshness: { versions: '30d' } })
     for (let round = 0; round < 3; round++) await expectLists(mirror, ['1.0.0'])
     const day = new Date(published.getTime() + 3 * DAY).toISOString().slice(0, 10)
-    const { warnings } = (await mirror.request(`/v1/providers/${HOST}/acme/widget/versions`)).json()
+    const { warnings } = (await mirror.request(`/v1/providers/${SHARED_REGISTRY_HOST}/acme/widget/versions`)).json()
     expect(warnings).toEqual([expect.stringMatching(`1.1.0 is too new.* on ${day}`)])
-    const lines = mirror.logLines.filter(({ item }) => item === `${HOST}/acme/widget 1.1.0`)
+    const lines = mirror.logLines.filter(({ item }) => item === `${SHARED_REGISTRY_HOST}/acme/widget 1.1.0`)
     expect(lines).toMatchObject([{ reason: expect.stringContaining(day) }])
     clock.advance(2 * DAY)
     await expectLists(mirror, ['1.0.0', '1.1.0'])
@@ -92,8 +102,8 @@ describe('a minimumAge of three days', () => {
 
   test('a publication date in the version list is used for minimumAge', async () => {
     const versions = [{ version: '1.0.0' }, { version: '1.1.0', published: ago(1).toISOString() }]
-    origin.page(HOST, '/v1/providers/acme/widget/versions', jsonReply(200, { versions }))
-    origin.page(HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
+    origin.page(SHARED_REGISTRY_HOST, '/v1/providers/acme/widget/versions', jsonReply(200, { versions }))
+    origin.page(SHARED_REGISTRY_HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
     await using mirror = await start(policy)
     await expectLists(mirror, ['1.0.0'])
   })
@@ -119,18 +129,22 @@ describe('a minimumAge of three days', () => {
     const fault = origin.fault({ when: ({ url }) => url.endsWith('/1.0.0') }, { status: 500 })
     await using mirror = await start(policy)
     expect(await archive(mirror, '1.0.0')).toBe('200')
-    expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0'))).toBe('502 UPSTREAM_STATUS')
+    expect(await getStatusAndErrorCode(requestModuleDownload(mirror, 'acme/net/aws', '1.0.0'))).toBe(
+      '502 UPSTREAM_STATUS',
+    )
     fault.clear()
     clock.advance(10_000)
-    expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0'))).toBe('404 VERSION_NOT_FOUND')
-    expect((await askModuleVersions(mirror, 'acme/net/aws')).json().error).toMatch(/1.0.0 is too new.* on 2/)
+    expect(await getStatusAndErrorCode(requestModuleDownload(mirror, 'acme/net/aws', '1.0.0'))).toBe(
+      '404 VERSION_NOT_FOUND',
+    )
+    expect((await requestModuleVersions(mirror, 'acme/net/aws')).json().error).toMatch(/1.0.0 is too new.* on 2/)
   })
 
   test('the policy report lists an uncached item whose versions are all too new', async () => {
     setDate('1.0.0', ago(1))
     await using mirror = await start(policy)
-    expect((await askModuleVersions(mirror, 'acme/net/aws')).json().error).toContain('too new')
-    expect(await operate(mirror, 'policy')).toMatch(/acme\/net\/aws 1.0.0 .* hidden/)
+    expect((await requestModuleVersions(mirror, 'acme/net/aws')).json().error).toContain('too new')
+    expect(await runOperatorCommand(mirror, 'policy')).toMatch(/acme\/net\/aws 1.0.0 .* hidden/)
   })
 
   test('a version that was listed while minimumAge was off stays visible when it is turned on again', async () => {
@@ -150,11 +164,11 @@ describe('a minimumAge of three days', () => {
     await using outside = await start(policy)
     await using inside = await start(policy, { mode: 'sealed' })
     const items = ['widget', 'net/aws'].flatMap((name) =>
-      ['1.0.0', '1.1.0'].map((version) => `${HOST}/acme/${name}@${version}`),
+      ['1.0.0', '1.1.0'].map((version) => `${SHARED_REGISTRY_HOST}/acme/${name}@${version}`),
     )
-    expect((await operate(outside, 'warm', ...items)).match(/1.1.0.*too new/g)).toHaveLength(2)
-    await operate(outside, 'export', `${outside.directory}/all.tar`)
-    await operate(inside, 'import', `${outside.directory}/all.tar`)
+    expect((await runOperatorCommand(outside, 'warm', ...items)).match(/1.1.0.*too new/g)).toHaveLength(2)
+    await runOperatorCommand(outside, 'export', `${outside.directory}/all.tar`)
+    await runOperatorCommand(inside, 'import', `${outside.directory}/all.tar`)
     await expectLists(inside, ['1.0.0'])
     expect((await inside.archive('acme/widget', '1.0.0', 'linux_arm64')).json().error).toContain(
       'linux_arm64 is not cached',
@@ -166,12 +180,12 @@ describe('a minimumAge of three days', () => {
   test('a mirror without minimumAge still exports listed dates, and the import reports undated versions', async () => {
     await publish('1.1.0')
     const versions = [{ version: '1.0.0' }, { version: '1.1.0', published_at: ago(1).toISOString() }]
-    origin.page(HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
+    origin.page(SHARED_REGISTRY_HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
     await using outside = await start(undefined)
     await using inside = await start(policy, { mode: 'sealed' })
-    for (const { version } of versions) await askModule(outside, 'acme/net/aws', version)
-    await operate(outside, 'export', `${outside.directory}/all.tar`)
-    expect(await operate(inside, 'import', `${outside.directory}/all.tar`)).toMatch(
+    for (const { version } of versions) await requestModuleDownload(outside, 'acme/net/aws', version)
+    await runOperatorCommand(outside, 'export', `${outside.directory}/all.tar`)
+    expect(await runOperatorCommand(inside, 'import', `${outside.directory}/all.tar`)).toMatch(
       /1.0.0.*no release date.*\n2 imported/,
     )
     await expectLists(inside, [], ['1.0.0'])
@@ -190,12 +204,12 @@ describe('a minimumAge of three days', () => {
     await publish('1.1.0')
     await using mirror = await start(undefined)
     await archive(mirror, '1.0.0')
-    await askModule(mirror, 'acme/net/aws', '1.0.0')
+    await requestModuleDownload(mirror, 'acme/net/aws', '1.0.0')
     await mirror.reload({ policy, upstream: { retries: 0 } })
     origin.fault({}, { status: 500 })
     clock.advance(HOUR)
     expect([await archive(mirror, '1.0.0'), await archive(mirror, '1.1.0')]).toEqual(['200', '502 UPSTREAM_STATUS'])
-    expect((await askModule(mirror, 'acme/net/aws', '1.0.0')).status).toBe(204)
+    expect((await requestModuleDownload(mirror, 'acme/net/aws', '1.0.0')).status).toBe(204)
   })
 })
 
@@ -203,8 +217,8 @@ describe('a signers policy', () => {
   test.each(['keyId', 'fingerprint'] as const)(
     'hides releases that are not signed by the key with the configured %s',
     async (form) => {
-      await publish('1.1.0', { key: await createOriginKey() })
-      await using mirror = await start({ signers: { [`${HOST}/acme/*`]: [origin.key[form]] } })
+      await publish('1.1.0', { key: await createOriginSigningKey() })
+      await using mirror = await start({ signers: { [`${SHARED_REGISTRY_HOST}/acme/*`]: [origin.key[form]] } })
       await expectLists(mirror, ['1.0.0'], ['1.0.0', '1.1.0'])
       expect([await archive(mirror, '1.0.0'), await archive(mirror, '1.1.0')]).toEqual(['200', '404 VERSION_NOT_FOUND'])
     },
@@ -222,7 +236,7 @@ describe('a signers policy', () => {
   test('rejects the archive if the release is re-signed with another key after its metadata was served', async () => {
     await using mirror = await start({ signers: { '*/*/*': [origin.key.keyId] } })
     await mirror.version('acme/widget', '1.0.0')
-    await publish('1.0.0', { key: await createOriginKey() })
+    await publish('1.0.0', { key: await createOriginSigningKey() })
     expect(await archive(mirror, '1.0.0')).toMatch(/^(404|502) /)
   })
 })
@@ -237,6 +251,8 @@ test('an unenforced policy hides nothing, and counts each request that it would 
 
 test('an unenforced minimumAge does not fail a request if the date lookup hangs', async () => {
   origin.fault({ when: ({ url }) => url.endsWith('/1.0.0') }, { hang: true })
-  await using mirror = await start({ enforce: false, minimumAge: '3d' }, twoTeams())
-  expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0', as('red')))).toBe('204')
+  await using mirror = await start({ enforce: false, minimumAge: '3d' }, twoTeamsConfig())
+  expect(
+    await getStatusAndErrorCode(requestModuleDownload(mirror, 'acme/net/aws', '1.0.0', withTestToken('red'))),
+  ).toBe('204')
 })

@@ -2,21 +2,21 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { listRoutes } from '../../../src/server/admin/admin-app.ts'
-import { type AdminStage, openAdminStage, TOKEN } from './admin-stage.ts'
-import { heldPackage, JOB_ID, standIns } from './stand-ins.ts'
+import { listAdminRoutes } from '../../../src/server/admin/admin-app.ts'
+import { type AdminTestServer, startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-stage.ts'
+import { createStubAdminOperations, SAMPLE_JOB_ID, sampleCachedPackage } from './stand-ins.ts'
 
-const operations = standIns()
-let server: AdminStage
+const operations = createStubAdminOperations()
+let server: AdminTestServer
 
 beforeAll(async () => {
-  server = await openAdminStage(operations)
+  server = await startAdminTestServer(operations)
 })
 afterAll(() => server[Symbol.asyncDispose]())
 
 /** One path for each route, with a placeholder value for each parameter. */
 function listSamplePaths(): { method: string; path: string }[] {
-  return listRoutes(server.app).map((route) => {
+  return listAdminRoutes(server.app).map((route) => {
     const [method = '', template = ''] = route.split(' ')
     return { method, path: template.replaceAll(/:(\w+)/g, 'a') }
   })
@@ -28,7 +28,14 @@ describe('admin token authentication', () => {
     expect(paths.length).toBeGreaterThan(18)
     operations.calls.length = 0
     for (const { method, path } of paths) {
-      for (const token of [null, 'wrong', '', `${TOKEN}x`, TOKEN.slice(0, -1), TOKEN.toUpperCase()]) {
+      for (const token of [
+        null,
+        'wrong',
+        '',
+        `${TEST_ADMIN_TOKEN}x`,
+        TEST_ADMIN_TOKEN.slice(0, -1),
+        TEST_ADMIN_TOKEN.toUpperCase(),
+      ]) {
         const { status, headers, json } = await server.request(`/${path}`, { method, token })
         expect({ path, token, status, code: json.code }).toEqual({ path, token, status: 401, code: 'UNAUTHORIZED' })
         expect(headers['www-authenticate']).toBe('Bearer realm="Terramirror"')
@@ -66,7 +73,7 @@ describe('admin token authentication', () => {
     expect(await getError('//providers/a.example/b/c/index.json', null)).toContain('listen.port')
   })
 
-  test.each([`bearer ${TOKEN}`, `BEARER  ${TOKEN} `])(
+  test.each([`bearer ${TEST_ADMIN_TOKEN}`, `BEARER  ${TEST_ADMIN_TOKEN} `])(
     'accepts the Bearer scheme in any case and spacing: %s',
     async (authorization) => {
       const { status } = await server.request('/jobs', { headers: { authorization } })
@@ -74,16 +81,23 @@ describe('admin token authentication', () => {
     },
   )
 
-  test.each([TOKEN, `Basic ${TOKEN}`, `Bearer${TOKEN}`, `Bearer ${TOKEN} x`])(
-    'rejects the malformed Authorization header %s',
-    async (given) => {
-      expect((await server.request('/jobs', { headers: { authorization: given } })).status).toBe(401)
-    },
-  )
+  test.each([
+    TEST_ADMIN_TOKEN,
+    `Basic ${TEST_ADMIN_TOKEN}`,
+    `Bearer${TEST_ADMIN_TOKEN}`,
+    `Bearer ${TEST_ADMIN_TOKEN} x`,
+  ])('rejects the malformed Authorization header %s', async (given) => {
+    expect((await server.request('/jobs', { headers: { authorization: given } })).status).toBe(401)
+  })
 
   test('ignores a token in the query string or the body', async () => {
-    expect((await server.request(`/jobs?token=${TOKEN}&access_token=${TOKEN}`, { token: null })).status).toBe(401)
-    expect((await server.request('/verify', { method: 'POST', body: { token: TOKEN }, token: null })).status).toBe(401)
+    expect(
+      (await server.request(`/jobs?token=${TEST_ADMIN_TOKEN}&access_token=${TEST_ADMIN_TOKEN}`, { token: null }))
+        .status,
+    ).toBe(401)
+    expect(
+      (await server.request('/verify', { method: 'POST', body: { token: TEST_ADMIN_TOKEN }, token: null })).status,
+    ).toBe(401)
   })
 
   test('responds with 401 without waiting for a large request body', async () => {
@@ -96,15 +110,18 @@ describe('admin token authentication', () => {
 
   test('keeps tokens out of the log, the audit log and the metrics', async () => {
     await server.request('/jobs')
-    await server.request(`/jobs?token=${TOKEN}`, { token: `${TOKEN}-wrong` })
-    await server.request(`/pins/release`, { method: 'PUT', body: { items: [TOKEN], token: TOKEN } })
+    await server.request(`/jobs?token=${TEST_ADMIN_TOKEN}`, { token: `${TEST_ADMIN_TOKEN}-wrong` })
+    await server.request(`/pins/release`, {
+      method: 'PUT',
+      body: { items: [TEST_ADMIN_TOKEN], token: TEST_ADMIN_TOKEN },
+    })
     const output = [server.logText, JSON.stringify(await server.audit()), await server.metrics.text()].join()
-    expect(output.includes(TOKEN)).toBe(false)
+    expect(output.includes(TEST_ADMIN_TOKEN)).toBe(false)
     expect(output.includes('UNAUTHORIZED')).toBe(true)
   })
 
   test('logs and counts every denied request, but writes only one audit line a minute', async () => {
-    await using other = await openAdminStage()
+    await using other = await startAdminTestServer()
     for (let each = 0; each < 5; each++) await other.request('/jobs', { token: 'wrong' })
     await other.request('/jobs', { token: null })
     const counted = await other.metrics.text()
@@ -121,8 +138,8 @@ describe('admin token authentication', () => {
 describe('admin API routes', () => {
   test.each([
     ['GET', '/jobs?limit=5', 200],
-    ['GET', `/jobs/${JOB_ID}?outcome=failed`, 200],
-    ['DELETE', `/jobs/${JOB_ID}`, 200],
+    ['GET', `/jobs/${SAMPLE_JOB_ID}?outcome=failed`, 200],
+    ['DELETE', `/jobs/${SAMPLE_JOB_ID}`, 200],
     ['GET', '/jobs/other', 404],
     ['GET', '/jobs/other/events', 404],
     ['DELETE', '/jobs/other', 404],
@@ -195,17 +212,17 @@ describe('admin API routes', () => {
     await server.request(`/jobs?limit=1&cursor=${jobs.json.next}`)
     expect(operations.calls).toEqual([
       ['stock.listPackages', { limit: 1 }],
-      ['stock.listPackages', { limit: 1, after: heldPackage.item, q: 'x' }],
+      ['stock.listPackages', { limit: 1, after: sampleCachedPackage.item, q: 'x' }],
       ['jobs.list', { limit: 1 }],
-      ['jobs.list', { limit: 1, after: JOB_ID }],
+      ['jobs.list', { limit: 1, after: SAMPLE_JOB_ID }],
     ])
     expect((await server.request('/modules')).json.next).toBeNull()
   })
 
   test('a warm request returns the new job in Location, and a dry run returns a plan', async () => {
     const started = await server.request('/warm', { method: 'POST', body: { providers: [{ source: 'acme/widget' }] } })
-    expect([started.status, started.headers.location]).toEqual([202, `/admin/api/v1/jobs/${JOB_ID}`])
-    expect((await server.request(String(`/${started.headers.location}`))).json.id).toBe(JOB_ID)
+    expect([started.status, started.headers.location]).toEqual([202, `/admin/api/v1/jobs/${SAMPLE_JOB_ID}`])
+    expect((await server.request(String(`/${started.headers.location}`))).json.id).toBe(SAMPLE_JOB_ID)
     const dry = await server.request('/warm', { method: 'POST', body: { dryRun: true } })
     expect([dry.status, dry.json.unknownSizes]).toEqual([200, 1])
   })
@@ -213,7 +230,7 @@ describe('admin API routes', () => {
   test('refreshing a republished version returns 409 with both digests until the change is accepted', async () => {
     const changes = [{ filename: 'a.zip', held: 'a'.repeat(64), offered: 'b'.repeat(64) }]
     const result = { address: 'acme/widget', version: '1.0.0', added: [], changes }
-    await using other = await openAdminStage({
+    await using other = await startAdminTestServer({
       refresh: {
         async refresh({ address }, { accept }) {
           if (accept) return { ...result, outcome: 'replaced' }
@@ -267,7 +284,7 @@ describe('admin request validation', () => {
     ['/jobs?page=2', 'query.page: unknown'],
     ['/stats?verbose=1', 'query.verbose: unknown'],
     ['/explain', 'query.address: missing'],
-    [`/jobs/${JOB_ID}?outcome=bad`, 'query.outcome: expected done or held or'],
+    [`/jobs/${SAMPLE_JOB_ID}?outcome=bad`, 'query.outcome: expected done or held or'],
     ['/pins/UPPER', 'path.name: expected a-z, 0-9, dot, dash or underscore'],
   ])('rejects the invalid request %s with 400', async (path, problem) => {
     const { status, json } = await server.request(path)
@@ -305,7 +322,7 @@ describe('admin request validation', () => {
     const large = await server.request('/warm', { method: 'POST', body })
     expect(large.status).toBe(202)
     const socket = connect(server.port, '127.0.0.1')
-    const head = ['POST /admin/api/v1/warm HTTP/1.1', 'Host: a', `Authorization: Bearer ${TOKEN}`]
+    const head = ['POST /admin/api/v1/warm HTTP/1.1', 'Host: a', `Authorization: Bearer ${TEST_ADMIN_TOKEN}`]
     const type = ['Content-Type: application/json', 'Content-Length: 32000001']
     socket.write(`${[...head, ...type].join('\r\n')}\r\n\r\n{`)
     const [response] = await once(socket, 'data')
@@ -315,7 +332,7 @@ describe('admin request validation', () => {
 
   test('rejects a body without Content-Length', async () => {
     const socket = connect(server.port, '127.0.0.1')
-    const head = ['POST /admin/api/v1/verify HTTP/1.1', 'Host: a', `Authorization: Bearer ${TOKEN}`]
+    const head = ['POST /admin/api/v1/verify HTTP/1.1', 'Host: a', `Authorization: Bearer ${TEST_ADMIN_TOKEN}`]
     const type = ['Content-Type: application/json', 'Transfer-Encoding: chunked']
     socket.write(`${[...head, ...type].join('\r\n')}\r\n\r\n2\r\n{}\r\n`)
     const [response] = await once(socket, 'data')
@@ -326,11 +343,11 @@ describe('admin request validation', () => {
 
 describe('the audit log', () => {
   test('records every change, including rejected and failed ones, but no reads or dry runs', async () => {
-    await using other = await openAdminStage({
+    await using other = await startAdminTestServer({
       verify: {
         start: () => Promise.reject(new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })),
       },
-      pins: { ...standIns().pins, delete: () => Promise.reject(new Error('a bug')) },
+      pins: { ...createStubAdminOperations().pins, delete: () => Promise.reject(new Error('a bug')) },
     })
     await other.request('/packages')
     await other.request('/warm', { method: 'POST', body: { dryRun: true } })
@@ -346,7 +363,7 @@ describe('the audit log', () => {
     await other.request('/nowhere', { method: 'DELETE' })
     const lines = await other.audit()
     expect(lines.map(({ action, target, result, code }) => [action, target, result, code].join(' | '))).toEqual([
-      `warm | 1 modules, 1 lock files: job ${JOB_ID} | done | `,
+      `warm | 1 modules, 1 lock files: job ${SAMPLE_JOB_ID} | done | `,
       'cancelJob | other | refused | ITEM_NOT_FOUND',
       'verify | everything | failed | STORAGE_FULL',
       'verify | verify | refused | REQUEST_INVALID',
@@ -368,13 +385,13 @@ describe('the audit log', () => {
     const documented = server.app.openAPIRegistry.definitions.flatMap((definition) =>
       definition.type === 'route' ? [`${definition.route.method.toUpperCase()} ${definition.route.path}`] : [],
     )
-    const served = listRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
+    const served = listAdminRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
     expect(documented.toSorted()).toEqual(served.toSorted())
   })
 })
 
 test('an unexpected error returns a generic 500, and only the log has the details', async () => {
-  await using other = await openAdminStage({
+  await using other = await startAdminTestServer({
     statistics: {
       read: () => {
         throw new Error('secret inside')

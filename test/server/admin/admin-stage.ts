@@ -5,20 +5,20 @@ import { join } from 'node:path'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { createLog } from '../../../src/base/log.ts'
 import { createAdminApp } from '../../../src/server/admin/admin-app.ts'
-import type { AdminEnv } from '../../../src/server/admin/admin-env.ts'
-import { ADMIN_BASE, createAdminRequestListener } from '../../../src/server/admin/admin-request-listener.ts'
+import type { AdminHonoEnv } from '../../../src/server/admin/admin-env.ts'
+import { ADMIN_API_BASE_PATH, createAdminRequestListener } from '../../../src/server/admin/admin-request-listener.ts'
 import { AuditLog } from '../../../src/server/admin/audit-log.ts'
-import type { Operations } from '../../../src/server/admin/operations.ts'
-import { Operators } from '../../../src/server/admin/operators.ts'
-import { openListener } from '../../../src/server/listener/listener.ts'
+import type { AdminOperations } from '../../../src/server/admin/operations.ts'
+import { OperatorAuthenticator } from '../../../src/server/admin/operators.ts'
+import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
-import { standIns } from './stand-ins.ts'
+import { createStubAdminOperations } from './stand-ins.ts'
 
-export const TOKEN = 'a-token-that-nobody-guesses'
+export const TEST_ADMIN_TOKEN = 'a-token-that-nobody-guesses'
 
 /** A request; `body` is sent as JSON unless it is text. */
-export interface AdminAsk {
+export interface AdminTestRequest {
   readonly method?: string
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: unknown
@@ -26,7 +26,7 @@ export interface AdminAsk {
   readonly token?: string | null
 }
 
-export interface AdminAnswer {
+export interface AdminTestResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly text: string
@@ -35,21 +35,24 @@ export interface AdminAnswer {
 }
 
 /** The admin app on its own port, backed by the operations that a test provides. */
-export interface AdminStage extends AsyncDisposable {
-  readonly app: OpenAPIHono<AdminEnv>
-  readonly operators: Operators
+export interface AdminTestServer extends AsyncDisposable {
+  readonly app: OpenAPIHono<AdminHonoEnv>
+  readonly operators: OperatorAuthenticator
   readonly port: number
   readonly metrics: Metrics
   readonly stateDir: string
   readonly logText: string
   readonly stopping: AbortController
   /** `path` is below the API's base, or absolute where it begins with two slashes. */
-  request(path: string, options?: AdminAsk): Promise<AdminAnswer>
+  request(path: string, options?: AdminTestRequest): Promise<AdminTestResponse>
   audit(): Promise<Record<string, unknown>[]>
 }
 
 /** Operations that are not provided are stubs. The audit log is real. */
-export async function openAdminStage(operations: Partial<Operations> = {}, given?: AuditLog): Promise<AdminStage> {
+export async function startAdminTestServer(
+  operations: Partial<AdminOperations> = {},
+  given?: AuditLog,
+): Promise<AdminTestServer> {
   const directory = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []
   const log = createLog({ level: 'trace', format: 'json' }, { write: (line) => lines.push(line) })
@@ -58,21 +61,22 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
   const own = await AuditLog.open({ journal, now: Date.now })
   const audit = given ?? own
   const stopping = new AbortController()
-  const parts = { ...standIns(), ...operations }
+  const parts = { ...createStubAdminOperations(), ...operations }
   const metrics = new Metrics({ origins: [], perProvider: false })
   const app = createAdminApp({
     ...{ ...parts, audit, version: '1.2.3' },
     ...{ observer: metrics.admin, stopping: stopping.signal },
   })
-  const operators = new Operators({ token: TOKEN, name: 'admin.token' }, Date.now)
-  const listener = await openListener({
+  const operators = new OperatorAuthenticator({ token: TEST_ADMIN_TOKEN, name: 'admin.token' }, Date.now)
+  const listener = await openHttpListener({
     address: { host: '127.0.0.1', port: 0 },
     key: 'admin.listen',
     identity: undefined,
     handle: createAdminRequestListener(app, { operators, audit, observer: metrics.admin, log }),
     onHandshakeFailure: () => undefined,
   })
-  const request = (path: string, options: AdminAsk = {}): Promise<AdminAnswer> => send(listener.port, path, options)
+  const request = (path: string, options: AdminTestRequest = {}): Promise<AdminTestResponse> =>
+    send(listener.port, path, options)
   return {
     app,
     operators,
@@ -102,10 +106,10 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
   }
 }
 
-function send(port: number, path: string, options: AdminAsk): Promise<AdminAnswer> {
-  const { method = 'GET', headers = {}, body, token = TOKEN } = options
+function send(port: number, path: string, options: AdminTestRequest): Promise<AdminTestResponse> {
+  const { method = 'GET', headers = {}, body, token = TEST_ADMIN_TOKEN } = options
   const text = typeof body === 'string' || body === undefined ? body : JSON.stringify(body)
-  const target = path.startsWith('//') ? path.slice(1) : `${ADMIN_BASE}${path}`
+  const target = path.startsWith('//') ? path.slice(1) : `${ADMIN_API_BASE_PATH}${path}`
   return new Promise((resolve, reject) => {
     const outgoing = sendRequest(
       {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { AuditLog } from '../../../src/server/admin/audit-log.ts'
 import { MemoryStateStore } from '../store/memory/memory-state-store.ts'
-import { openAdminStage } from './admin-stage.ts'
+import { startAdminTestServer } from './admin-stage.ts'
 
 const entry = { who: 'admin.token', client: '127.0.0.1', action: 'pin', result: 'done', requestId: 'r' } as const
 
@@ -63,7 +63,7 @@ test('a change that cannot be audited gets an error response, and is counted in 
   const audit = {
     record: () => Promise.reject(new MirrorError('STORAGE_FULL', 'no room for the audit', { operation: 'append' })),
   }
-  await using server = await openAdminStage({}, audit as unknown as AuditLog)
+  await using server = await startAdminTestServer({}, audit as unknown as AuditLog)
   const done = await server.request('/pins/release', { method: 'DELETE' })
   expect([done.status, done.json.code]).toEqual([507, 'STORAGE_FULL'])
   const rejected = await server.request('/verify', { method: 'POST', body: { rate: 0 } })

@@ -2,15 +2,15 @@ import { appendFile, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { AuditLog } from '../../../src/server/admin/audit-log.ts'
-import { searchAudit } from '../../../src/server/admin/audit-search.ts'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { operate } from '../../fixtures/git-stage.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { searchAuditLog } from '../../../src/server/admin/audit-search.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { runAdminCommand } from '../../fixtures/git-stage.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
-import { tokenEntry, tokenOf } from '../access/two-teams.ts'
+import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
 import { MemoryStateStore } from '../store/memory/memory-state-store.ts'
-import { signIn } from '../ui/console-client.ts'
-import { MARKUP } from '../ui/visit.ts'
+import { signInToConsole } from '../ui/console-client.ts'
+import { XSS_PAYLOAD } from '../ui/visit.ts'
 
 const PIN = { who: 'admin-token', client: '127.0.0.1', action: 'pin', target: 'base', result: 'done' } as const
 /** Every shape of line that a release has written. */
@@ -21,14 +21,14 @@ const LINES = [
     ...{ code: 'UNAUTHORIZED', client: '10.0.0.9', requestId: 'guess', attempts: 7 },
   },
   {
-    ...{ at: '2026-03-02T00:00:00.000Z', who: MARKUP, identity: 'staff', subject: 'u-17', client: 'socket' },
+    ...{ at: '2026-03-02T00:00:00.000Z', who: XSS_PAYLOAD, identity: 'staff', subject: 'u-17', client: 'socket' },
     ...{ action: 'purgeModule', target: 'a.example/acme/net/aws', result: 'failed', code: 'X', requestId: 'purge' },
   },
   {
     ...PIN,
     at: '2026-03-03T00:00:00.000Z',
     action: 'import',
-    versions: ['a 1', 'b 1', 'c 1', MARKUP],
+    versions: ['a 1', 'b 1', 'c 1', XSS_PAYLOAD],
     versionCount: 9,
     signer: 'Courier Key',
     requestId: 'import',
@@ -40,13 +40,13 @@ const BUSY = Array.from({ length: 520 }, (_, index) => ({
 }))
 
 const opened = new AsyncDisposableStack()
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 const file = () => join(mirror.dataDir, 'state/journals/audit.ndjson')
-const list = async (query: string) => (await askAdmin(mirror, `/audit?${query}`)).json
+const list = async (query: string) => (await requestAdmin(mirror, `/audit?${query}`)).json
 const idsOf = ({ items }: { items: readonly { requestId: string }[] }) => items.map(({ requestId }) => requestId)
 
 beforeAll(async () => {
-  const config = { admin: { tokens: { auditor: tokenEntry('auditor', { role: 'read' }) } } }
+  const config = { admin: { tokens: { auditor: createTokenConfig('auditor', { role: 'read' }) } } }
   mirror = opened.use(await startMirror({ origin: opened.use(await startOrigin()), config }))
   await mirror.stop()
   await mkdir(dirname(file()), { recursive: true })
@@ -87,17 +87,17 @@ test.each(['since=yesterday', 'until=2026-02-30', 'result=ok', 'cursor=unknown']
 )
 
 test('the audit command prints all pages, the signer, and how far back the log reaches', async () => {
-  const all = JSON.parse((await operate(mirror, 'audit', '--json')).stdout)
+  const all = JSON.parse((await runAdminCommand(mirror, 'audit', '--json')).stdout)
   expect(all).toMatchObject({ items: [...LINES, ...BUSY].reverse(), next: null, coverage: { since: LINES[0]?.at } })
-  const { stdout, stderr } = await operate(mirror, 'audit', '--until', '2026-03-31', '--since', '9999d')
+  const { stdout, stderr } = await runAdminCommand(mirror, 'audit', '--until', '2026-03-31', '--since', '9999d')
   expect(stdout).toMatch(/signed by Courier Key\n.*\(staff\).*\n.*refused UNAUTHORIZED \(7 attempts\)\n.*base\n$/)
   expect(stdout).toContain('base (a 1, b 1, c 1, and 6 more)')
   expect(stderr).toContain('reaches back to 2026-03-01T00:00:00Z')
-  expect((await operate(mirror, 'audit', '--since', 'March')).stderr).toContain('Expected a date')
+  expect((await runAdminCommand(mirror, 'audit', '--since', 'March')).stderr).toContain('Expected a date')
 })
 
 test('the audit page escapes every field, and keeps its filters on the next page', async () => {
-  const { open } = await signIn(mirror, tokenOf('auditor'))
+  const { open } = await signInToConsole(mirror, getTestToken('auditor'))
   const { html, text } = await open('audit?until=2026-03-31&who=&result=')
   expect(text).toMatch(/back to Mar 1, 2026.*signed by Courier Key.*&lt;img.*identity staff, subject u-17.*7 attempts/)
   expect(html).toMatch(/<summary>9 versions<.*c 1.*and 5 more/)
@@ -123,17 +123,17 @@ test('audit paging skips and repeats nothing across new entries, clock changes a
   for (let id = 0; id < 24_999; id++) await journal.append({ ...PIN, at, requestId: `${id}` }, 'written')
   const audit = await AuditLog.open({ journal, now: () => 0 })
   await audit.record({ ...PIN, requestId: 'earlier clock' })
-  const first = await searchAudit({ audit }, { limit: 2 })
+  const first = await searchAuditLog({ audit }, { limit: 2 })
   await audit.record({ ...PIN, requestId: 'trims' })
-  const second = await searchAudit({ audit }, { limit: 2, after: first.next ?? '' })
+  const second = await searchAuditLog({ audit }, { limit: 2, after: first.next ?? '' })
   expect([...idsOf(first), ...idsOf(second)]).toEqual(['earlier clock', '24998', '24997', '24996'])
   expect(second.coverage.mayHaveDropped).toBe(true)
 })
 
 test('passwords and keys in URLs are redacted when the audit log is written and read', async () => {
   for (const prefix of ['git::https://me:SECRET@git.example/net', 'git::ssh://git.example/net?ref=a&sshkey=SECRET']) {
-    await askAdmin(mirror, '/verify', { method: 'POST', body: { prefix } })
-    await askAdmin(mirror, `/export?prefix=${encodeURIComponent(prefix)}`)
+    await requestAdmin(mirror, '/verify', { method: 'POST', body: { prefix } })
+    await requestAdmin(mirror, `/export?prefix=${encodeURIComponent(prefix)}`)
   }
   expect(await readFile(file(), 'utf8')).not.toContain('SECRET')
   const earlier = {

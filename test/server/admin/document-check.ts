@@ -1,7 +1,7 @@
 import { Ajv2020, type ValidateFunction } from 'ajv/dist/2020.js'
 
 /** A response and its operation. `template` is a path in the OpenAPI document. */
-export interface CheckedAnswer {
+export interface ResponseToValidate {
   readonly template: string
   readonly method: string
   readonly status: number
@@ -9,14 +9,14 @@ export interface CheckedAnswer {
 }
 
 /** Validates a response against an OpenAPI 3.1 document, and returns the errors. */
-export interface DocumentCheck {
-  (answer: CheckedAnswer): string[]
+export interface OpenApiValidator {
+  (answer: ResponseToValidate): string[]
   /** Validates a value against a named schema. */
   named(name: string, value: unknown): string[]
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: the document is what is tested
-export function createDocumentCheck(document: any): DocumentCheck {
+export function createOpenApiValidator(document: any): OpenApiValidator {
   const ajv = new Ajv2020({ strict: true, strictRequired: false, allErrors: true, allowUnionTypes: true })
   ajv.addFormat('date-time', /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$/)
   for (const word of ['openapi', 'info', 'security', 'paths', 'components']) ajv.addKeyword(word)
@@ -25,7 +25,7 @@ export function createDocumentCheck(document: any): DocumentCheck {
     if (validate === undefined) return ['the document says nothing about it']
     return validate(value) ? [] : [ajv.errorsText(validate.errors)]
   }
-  const check = ({ template, method, status, json }: CheckedAnswer): string[] => {
+  const check = ({ template, method, status, json }: ResponseToValidate): string[] => {
     const { responses } = document.paths[template][method]
     const key = String(status) in responses ? String(status) : 'default'
     const parts = ['paths', template, method, 'responses', key, 'content', 'application/json', 'schema']

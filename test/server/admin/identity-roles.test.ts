@@ -4,34 +4,41 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { askAdmin, readToken } from '../../fixtures/admin-client.ts'
+import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { AUDIENCE, ISSUER, IssuerKey } from '../access/issuer.ts'
-import { directoryWith, HOST, inHouse, moduleVersions, NETWORK, serve } from '../in-house/in-house-fixture.ts'
-import { signIn } from '../ui/console-client.ts'
+import { TEST_ISSUER_URL, TEST_JWT_AUDIENCE, TestJwtSigningKey } from '../access/issuer.ts'
+import {
+  fetchModuleVersions,
+  IN_HOUSE_HOST,
+  IN_HOUSE_MODULE,
+  inHouseMirrorOptions,
+  startInHouseMirror,
+  tempDirectoryWithFiles,
+} from '../in-house/in-house-fixture.ts'
+import { signInToConsole } from '../ui/console-client.ts'
 
-const key = new IssuerKey()
+const key = new TestJwtSigningKey()
 const RELEASE = { name: 'release', claims: { repository: 'acme/network', ref: 'refs/tags/*' } }
-const PUBLISHER = { ...RELEASE, admin: { role: 'publish', addresses: [`${HOST}/team/network/*`] } }
+const PUBLISHER = { ...RELEASE, admin: { role: 'publish', addresses: [`${IN_HOUSE_HOST}/team/network/*`] } }
 const OPERATORS = { name: 'operators', claims: { groups: 'platform' }, admin: { role: 'write' } }
 const JOBS = { name: 'jobs', claims: { repository: 'acme/*' } }
 const ADA = { sub: '00u8f3kq2LmXw7', email: 'ada@acme.example', groups: ['platform'], repository: undefined }
 
 async function openMirror(identities: object[] = [PUBLISHER, OPERATORS, JOBS]) {
-  const keys = join(await directoryWith({ 'keys.json': JSON.stringify(key.keySet) }), 'keys.json')
+  const keys = join(await tempDirectoryWithFiles({ 'keys.json': JSON.stringify(key.keySet) }), 'keys.json')
   const configOf = (entries: object[]) => ({
     policies: { open: { modules: {} } },
     auth: {
       anonymous: 'open',
-      identities: entries.map((entry) => ({ issuer: ISSUER, audience: AUDIENCE, keys, ...entry })),
+      identities: entries.map((entry) => ({ issuer: TEST_ISSUER_URL, audience: TEST_JWT_AUDIENCE, keys, ...entry })),
     },
   })
-  const directory = await directoryWith()
-  const mirror = await serve(directory, {}, configOf(identities))
+  const directory = await tempDirectoryWithFiles()
+  const mirror = await startInHouseMirror(directory, {}, configOf(identities))
   onTestFinished(() => mirror[Symbol.asyncDispose]())
   return {
     mirror,
-    reload: (entries: object[]) => mirror.reload(inHouse(directory, {}, configOf(entries)).config ?? {}),
+    reload: (entries: object[]) => mirror.reload(inHouseMirrorOptions(directory, {}, configOf(entries)).config ?? {}),
     run: async (args: string[], env: Record<string, string>) => {
       const connection = ['--server', mirror.adminUrl, '--ca-file', join(mirror.dataDir, 'trust/ca.pem')]
       const { code, stdout, stderr } = await runCommand([...args, ...connection], env)
@@ -65,33 +72,33 @@ async function startJob(repository: string) {
 
 test('a GitHub job can publish only its own module with OIDC, and other repositories cannot', async () => {
   const { mirror, run, audit } = await openMirror()
-  const source = await directoryWith({ 'main.tf': '# network\n' })
+  const source = await tempDirectoryWithFiles({ 'main.tf': '# network\n' })
   const publish = async (repository: string, address: string, version: string) =>
-    await run(['publish', source, address, version, '--mirror', AUDIENCE], (await startJob(repository)).env)
-  expect(await publish('acme/network', NETWORK, '1.0.0')).toMatch(/^0 /)
-  expect(await publish('acme/network', `${HOST}/team/database/aws`, '1.0.0')).toMatch(
+    await run(['publish', source, address, version, '--mirror', TEST_JWT_AUDIENCE], (await startJob(repository)).env)
+  expect(await publish('acme/network', IN_HOUSE_MODULE, '1.0.0')).toMatch(/^0 /)
+  expect(await publish('acme/network', `${IN_HOUSE_HOST}/team/database/aws`, '1.0.0')).toMatch(
     /^1 .*acme\/network may publish only/s,
   )
-  expect(await publish('acme/shop', NETWORK, '2.0.0')).toMatch(
+  expect(await publish('acme/shop', IN_HOUSE_MODULE, '2.0.0')).toMatch(
     /^1 .*acme\/shop matches the identity jobs, which has no admin role/s,
   )
-  expect(await publish('evil/network', NETWORK, '3.0.0')).toMatch(/^1 .*its claims match no identity/s)
-  expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
+  expect(await publish('evil/network', IN_HOUSE_MODULE, '3.0.0')).toMatch(/^1 .*its claims match no identity/s)
+  expect(await fetchModuleVersions(mirror)).toEqual(['1.0.0'])
   expect((await audit())[0]).toMatchObject({
     who: 'acme/network',
     identity: 'release',
     subject: 'repo:acme/network',
     action: 'publish',
-    target: `${NETWORK} 1.0.0`,
+    target: `${IN_HOUSE_MODULE} 1.0.0`,
     result: 'done',
   })
   const token = key.jwt({ repository: 'acme/network', ref: 'refs/tags/v1' })
-  for (const path of ['/stats', '//metrics']) expect((await askAdmin(mirror, path, { token })).status).toBe(403)
+  for (const path of ['/stats', '//metrics']) expect((await requestAdmin(mirror, path, { token })).status).toBe(403)
 })
 
 test('the admin API needs a valid JWT of an identity with a role, and a reload can revoke the role', async () => {
   const { mirror, reload } = await openMirror()
-  const statusWith = async (token: string) => (await askAdmin(mirror, '/stats', { token })).status
+  const statusWith = async (token: string) => (await requestAdmin(mirror, '/stats', { token })).status
   const token = key.jwt(ADA)
   expect(await statusWith(token)).toBe(200)
   const others = [
@@ -99,7 +106,7 @@ test('the admin API needs a valid JWT of an identity with a role, and a reload c
     key.jwt({ ...ADA, aud: 'another-service' }),
     key.jwt({ ...ADA, exp: 1 }),
     key.jwt({ ...ADA, groups: ['platform-guests'] }),
-    new IssuerKey().jwt(ADA),
+    new TestJwtSigningKey().jwt(ADA),
   ]
   for (const other of others) expect(await statusWith(other)).toBe(401)
   await reload([{ ...OPERATORS, admin: undefined }])
@@ -114,9 +121,9 @@ test.for([
   [{ email: '' }, '00u8f3kq2LmXw7'],
 ] as const)('the audit log names a person with the claims %j as %s', async ([claims, who]) => {
   const { mirror, audit } = await openMirror()
-  await askAdmin(mirror, '/refresh', {
+  await requestAdmin(mirror, '/refresh', {
     method: 'POST',
-    body: { address: NETWORK },
+    body: { address: IN_HOUSE_MODULE },
     token: key.jwt({ ...ADA, ...claims }),
   })
   expect(await audit()).toMatchObject([{ who, identity: 'operators', subject: ADA.sub }])
@@ -126,10 +133,12 @@ test("a client's credentials go only to the admin API of its own mirror", async 
   const { mirror, run } = await openMirror()
   const TERRAMIRROR_TOKEN = key.jwt(ADA)
   expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: mirror.url })).toMatch(/^0 /)
-  expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: AUDIENCE })).toMatch(/^1 no mirror found/)
-  expect(await run(['stats', '--mirror', AUDIENCE], { TERRAMIRROR_TOKEN })).toMatch(/^0 /)
+  expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: TEST_JWT_AUDIENCE })).toMatch(/^1 no mirror found/)
+  expect(await run(['stats', '--mirror', TEST_JWT_AUDIENCE], { TERRAMIRROR_TOKEN })).toMatch(/^0 /)
   const { env, audiences } = await startJob('acme/network')
-  expect(await run(['stats'], { ...env, TERRAMIRROR_URL: AUDIENCE })).toMatch(/^1 .*issued for another audience/s)
+  expect(await run(['stats'], { ...env, TERRAMIRROR_URL: TEST_JWT_AUDIENCE })).toMatch(
+    /^1 .*issued for another audience/s,
+  )
   // A rejected token is renewed once.
   expect(audiences).toEqual([mirror.adminUrl, mirror.adminUrl])
 })
@@ -151,7 +160,9 @@ test.for([
 test('console search finds a CI job by project even if a mismatched claim made it anonymous', async () => {
   const { mirror } = await openMirror()
   const headers = { authorization: `Bearer ${key.jwt({ repository: 'acme-labs/billing' })}` }
-  expect((await mirror.request(`/providers/${HOST}/team/tool/index.json`, { headers })).status).toBe(404)
-  const { text } = await (await signIn(mirror, await readToken(mirror))).open('search?q=acme-labs/billing')
+  expect((await mirror.request(`/providers/${IN_HOUSE_HOST}/team/tool/index.json`, { headers })).status).toBe(404)
+  const { text } = await (await signInToConsole(mirror, await readAdminToken(mirror))).open(
+    'search?q=acme-labs/billing',
+  )
   expect(text).toMatch(/team\/tool.*acme-labs\/billing.*as anonymous, because release requires repository to match/)
 })

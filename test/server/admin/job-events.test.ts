@@ -4,10 +4,10 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { JobEvent } from '../../../src/admin-api/jobs.ts'
-import { type AdminStage, openAdminStage, TOKEN } from './admin-stage.ts'
-import { JOB_ID, job, jobItem, standIns } from './stand-ins.ts'
+import { type AdminTestServer, startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-stage.ts'
+import { createStubAdminOperations, SAMPLE_JOB_ID, sampleJob, sampleJobItem } from './stand-ins.ts'
 
-const PATH = `/admin/api/v1/jobs/${JOB_ID}/events`
+const PATH = `/admin/api/v1/jobs/${SAMPLE_JOB_ID}/events`
 
 /** A source of job events that the test controls. */
 class ScriptedEvents {
@@ -42,12 +42,15 @@ class ScriptedEvents {
 }
 
 let script: ScriptedEvents
-let server: AdminStage
+let server: AdminTestServer
 
 beforeEach(async () => {
   script = new ScriptedEvents()
-  const jobs = { ...standIns().jobs, events: (_: string, signal: AbortSignal) => script.events(signal) }
-  server = await openAdminStage({ jobs })
+  const jobs = {
+    ...createStubAdminOperations().jobs,
+    events: (_: string, signal: AbortSignal) => script.events(signal),
+  }
+  server = await startAdminTestServer({ jobs })
 })
 afterEach(() => server[Symbol.asyncDispose]())
 
@@ -63,7 +66,7 @@ async function follow(): Promise<Follower> {
     port: server.port,
     path: PATH,
     agent: false,
-    headers: { authorization: `Bearer ${TOKEN}` },
+    headers: { authorization: `Bearer ${TEST_ADMIN_TOKEN}` },
   })
   outgoing.on('error', () => undefined)
   outgoing.end()
@@ -84,17 +87,17 @@ async function follow(): Promise<Follower> {
   }
 }
 
-const item: JobEvent = { event: 'item', data: jobItem }
-const end: JobEvent = { event: 'job', data: { ...job, state: 'done' } }
+const item: JobEvent = { event: 'item', data: sampleJobItem }
+const end: JobEvent = { event: 'job', data: { ...sampleJob, state: 'done' } }
 
 test('streams job events as server-sent events as they happen, and ends after the final one', async () => {
-  script.emit({ event: 'job', data: job })
+  script.emit({ event: 'job', data: sampleJob })
   const follower = await follow()
   expect(follower.contentType).toBe('text/event-stream')
-  const first = `event: job\ndata: ${JSON.stringify(job)}\n\n`
+  const first = `event: job\ndata: ${JSON.stringify(sampleJob)}\n\n`
   await expect.poll(follower.text).toBe(first)
   script.emit(item)
-  const second = `event: item\ndata: ${JSON.stringify(jobItem)}\n\n`
+  const second = `event: item\ndata: ${JSON.stringify(sampleJobItem)}\n\n`
   await expect.poll(follower.text).toBe(first + second)
   script.emit(end)
   expect(await follower.ended).toBe('end')
@@ -103,7 +106,7 @@ test('streams job events as server-sent events as they happen, and ends after th
 })
 
 test('line breaks in an error message cannot forge a server-sent event', async () => {
-  script.emit({ event: 'item', data: { ...jobItem, reason: 'a\n\nevent: job\ndata: {}\r\n\r\n' } })
+  script.emit({ event: 'item', data: { ...sampleJobItem, reason: 'a\n\nevent: job\ndata: {}\r\n\r\n' } })
   script.emit(end)
   const follower = await follow()
   await follower.ended
@@ -132,7 +135,7 @@ test('ends the event stream cleanly when the mirror stops', async () => {
 test('a HEAD request leaves no event stream open', async () => {
   const outgoing = request({
     ...{ port: server.port, path: PATH, method: 'HEAD', agent: false },
-    headers: { authorization: `Bearer ${TOKEN}` },
+    headers: { authorization: `Bearer ${TEST_ADMIN_TOKEN}` },
   })
   outgoing.end()
   const [response] = await once(outgoing, 'response')
@@ -148,14 +151,14 @@ describe('slow readers of job events', () => {
     const socket = connect(server.port, '127.0.0.1')
     await once(socket, 'connect')
     socket.pause()
-    socket.write(`GET ${PATH} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer ${TOKEN}\r\n\r\n`)
+    socket.write(`GET ${PATH} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer ${TEST_ADMIN_TOKEN}\r\n\r\n`)
     return socket
   }
 
   test('stalled readers consume only what their sockets buffer, and do not block other readers', async () => {
     const sockets = await Promise.all(Array.from({ length: 20 }, stall))
     await expect.poll(() => script.readers).toBe(20)
-    const large: JobEvent = { event: 'item', data: { ...jobItem, reason: 'x'.repeat(100_000) } }
+    const large: JobEvent = { event: 'item', data: { ...sampleJobItem, reason: 'x'.repeat(100_000) } }
     for (let each = 0; each < 300; each++) script.emit(large)
     await expect
       .poll(async () => {

@@ -1,17 +1,17 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { listRoutes } from '../../../src/server/admin/admin-app.ts'
-import { type AdminAsk, type AdminStage, openAdminStage } from './admin-stage.ts'
-import { createDocumentCheck, type DocumentCheck } from './document-check.ts'
-import { JOB_ID } from './stand-ins.ts'
+import { listAdminRoutes } from '../../../src/server/admin/admin-app.ts'
+import { type AdminTestRequest, type AdminTestServer, startAdminTestServer } from './admin-stage.ts'
+import { createOpenApiValidator, type OpenApiValidator } from './document-check.ts'
+import { SAMPLE_JOB_ID } from './stand-ins.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the document is what is tested
 let document: any
-let check: DocumentCheck
-let server: AdminStage
+let check: OpenApiValidator
+let server: AdminTestServer
 
 beforeAll(async () => {
-  server = await openAdminStage({
+  server = await startAdminTestServer({
     verify: {
       start: () => Promise.reject(new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })),
     },
@@ -32,7 +32,7 @@ beforeAll(async () => {
     },
   })
   document = (await server.request('/openapi.json')).json
-  check = createDocumentCheck(document)
+  check = createOpenApiValidator(document)
 })
 afterAll(() => server[Symbol.asyncDispose]())
 
@@ -44,7 +44,7 @@ test('the OpenAPI document lists exactly the routes of the app', () => {
   const documented = Object.entries(document.paths).flatMap(([path, operations]) =>
     Object.keys(operations as object).map((method) => `${method.toUpperCase()} ${path}`),
   )
-  const served = listRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
+  const served = listAdminRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
   expect(documented.toSorted()).toEqual(served.toSorted())
   expect(document).toMatchObject({ openapi: '3.1.0', security: [{ token: [] }] })
 })
@@ -70,13 +70,13 @@ const WIDGET = '/packages/registry.example.test/acme/widget'
 const VPC = '/modules/registry.example.test/acme/vpc/aws'
 
 describe('responses and the OpenAPI document', () => {
-  const requests: [string, string, string, AdminAsk, number][] = [
+  const requests: [string, string, string, AdminTestRequest, number][] = [
     ['/jobs', 'get', '/jobs', {}, 200],
     ['/jobs', 'get', '/jobs?limit=0', {}, 400],
     ['/jobs', 'get', '/jobs', { token: null }, 401],
-    ['/jobs/{id}', 'get', `/jobs/${JOB_ID}`, {}, 200],
+    ['/jobs/{id}', 'get', `/jobs/${SAMPLE_JOB_ID}`, {}, 200],
     ['/jobs/{id}', 'get', '/jobs/none', {}, 404],
-    ['/jobs/{id}', 'delete', `/jobs/${JOB_ID}`, {}, 200],
+    ['/jobs/{id}', 'delete', `/jobs/${SAMPLE_JOB_ID}`, {}, 200],
     ['/warm', 'post', '/warm', { body: { dryRun: true } }, 200],
     ['/warm', 'post', '/warm', { body: {} }, 202],
     ['/warm', 'post', '/warm?pin=release', { body: { providers: [{ source: 'acme/widget' }] } }, 201],
@@ -123,7 +123,7 @@ describe('responses and the OpenAPI document', () => {
 
   test('the schema checks cover every route that returns JSON', () => {
     const covered = new Set(requests.map(([template, method]) => `${method.toUpperCase()} /admin/api/v1${template}`))
-    const served = listRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
+    const served = listAdminRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
     expect(served.filter((route) => !covered.has(route))).toEqual([
       'GET /admin/api/v1/jobs/{id}/events',
       'DELETE /admin/api/v1/wanted',
@@ -133,7 +133,7 @@ describe('responses and the OpenAPI document', () => {
   })
 
   test('each job event matches the JobEvent schema', async () => {
-    const { text } = await server.request(`/jobs/${JOB_ID}/events`)
+    const { text } = await server.request(`/jobs/${SAMPLE_JOB_ID}/events`)
     const events = [...text.matchAll(/^event: (\w+)\ndata: (.*)\n\n/gm)].map(([, event, data = '']) => ({
       event,
       data: JSON.parse(data),

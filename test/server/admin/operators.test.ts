@@ -1,18 +1,18 @@
 import { hash } from 'node:crypto'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { listRoutes } from '../../../src/server/admin/admin-app.ts'
-import { type AdminStage, openAdminStage } from './admin-stage.ts'
-import { JOB_ID, standIns } from './stand-ins.ts'
+import { listAdminRoutes } from '../../../src/server/admin/admin-app.ts'
+import { type AdminTestServer, startAdminTestServer } from './admin-stage.ts'
+import { createStubAdminOperations, SAMPLE_JOB_ID } from './stand-ins.ts'
 
 const alice = { sha256: hash('sha256', 'secret-of-alice'), role: 'write' } as const
 const bob = { sha256: hash('sha256', 'secret-of-bob'), role: 'read' } as const
 
-let operations: ReturnType<typeof standIns>
-let server: AdminStage
+let operations: ReturnType<typeof createStubAdminOperations>
+let server: AdminTestServer
 
 beforeEach(async () => {
-  operations = standIns()
-  server = await openAdminStage(operations)
+  operations = createStubAdminOperations()
+  server = await startAdminTestServer(operations)
   server.operators.replace({ alice, bob })
 })
 afterEach(() => server[Symbol.asyncDispose]())
@@ -20,7 +20,7 @@ afterEach(() => server[Symbol.asyncDispose]())
 const statusWith = async (token: string | null) => (await server.request('/stats', { token })).status
 
 test('every mutating route denies the read role before it runs any operation', async () => {
-  const changes = listRoutes(server.app).filter((route) => !route.startsWith('GET '))
+  const changes = listAdminRoutes(server.app).filter((route) => !route.startsWith('GET '))
   expect(changes.length).toBeGreaterThan(10)
   for (const route of changes) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
@@ -34,7 +34,7 @@ test('every mutating route denies the read role before it runs any operation', a
 
 test('every admin API route denies the metrics role', async () => {
   server.operators.replace({ bob: { ...bob, role: 'metrics' } })
-  for (const route of listRoutes(server.app)) {
+  for (const route of listAdminRoutes(server.app)) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
     const { status } = await server.request(`/${path}`, { method, token: 'secret-of-bob' })
     expect({ route, status }).toEqual({ route, status: 403 })
@@ -50,8 +50,8 @@ test('the audit log records who exported what', async () => {
 })
 
 test('the audit log and the request log name the operator, but never the token', async () => {
-  await server.request(`/jobs/${JOB_ID}`, { method: 'DELETE', token: 'secret-of-alice' })
-  await server.request(`/jobs/${JOB_ID}`, { method: 'DELETE' })
+  await server.request(`/jobs/${SAMPLE_JOB_ID}`, { method: 'DELETE', token: 'secret-of-alice' })
+  await server.request(`/jobs/${SAMPLE_JOB_ID}`, { method: 'DELETE' })
   const audit = await server.audit()
   expect(audit).toMatchObject([
     { who: 'alice', result: 'done' },

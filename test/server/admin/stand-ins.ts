@@ -1,14 +1,14 @@
 import type { Job, JobEvent, JobItem } from '../../../src/admin-api/jobs.ts'
-import type { CachedModule, CachedPackage, OriginState, Statistics } from '../../../src/admin-api/stock.ts'
+import type { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../../src/admin-api/stock.ts'
 import { MirrorError } from '../../../src/base/errors.ts'
-import type { Operations } from '../../../src/server/admin/operations.ts'
+import type { AdminOperations } from '../../../src/server/admin/operations.ts'
 
 const AT = '2026-12-01T10:00:00.000Z'
 const DIGEST = 'ab'.repeat(32)
-export const JOB_ID = '0197f0c0-0000-7000-8000-000000000001'
+export const SAMPLE_JOB_ID = '0197f0c0-0000-7000-8000-000000000001'
 
-export const job: Job = {
-  id: JOB_ID,
+export const sampleJob: Job = {
+  id: SAMPLE_JOB_ID,
   kind: 'warm',
   state: 'running',
   createdAt: AT,
@@ -17,7 +17,7 @@ export const job: Job = {
   outcomes: { done: 1, held: 0, notPublished: 0, refused: 0, failed: 0 },
 }
 
-export const jobItem: JobItem = {
+export const sampleJobItem: JobItem = {
   item: 'registry.example.test/acme/widget 1.0.0 linux_amd64',
   outcome: 'failed',
   reason: 'the origin said 500',
@@ -28,7 +28,7 @@ export const jobItem: JobItem = {
 
 const usage = { firstSeenAt: AT, cachedAt: AT, lastUsedAt: null, hits: 0, pins: ['release'] }
 
-export const heldPackage: CachedPackage = {
+export const sampleCachedPackage: CachedPackage = {
   item: 'registry.example.test/acme/widget 1.0.0 linux_amd64',
   origin: 'registry.example.test',
   namespace: 'acme',
@@ -73,7 +73,7 @@ const originState: OriginState = {
   modules: 0,
 }
 
-const statistics: Statistics = {
+const statistics: MirrorStatistics = {
   startedAt: AT,
   mode: 'online',
   packages: { count: 1, bytes: 100 },
@@ -92,13 +92,14 @@ const statistics: Statistics = {
 const pinSet = { name: 'release', updatedAt: AT, items: ['registry.example.test/acme/widget'], held: 1, bytes: 100 }
 
 function assertKnownJob(id: string): void {
-  if (id !== JOB_ID) throw new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id)}`, { item: id })
+  if (id !== SAMPLE_JOB_ID)
+    throw new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id)}`, { item: id })
 }
 
 async function* sampleEvents(): AsyncGenerator<JobEvent> {
-  yield { event: 'job', data: job }
-  yield { event: 'item', data: jobItem }
-  yield { event: 'job', data: { ...job, state: 'done', finishedAt: AT } }
+  yield { event: 'job', data: sampleJob }
+  yield { event: 'item', data: sampleJobItem }
+  yield { event: 'job', data: { ...sampleJob, state: 'done', finishedAt: AT } }
 }
 
 async function* sampleTar(): AsyncGenerator<Uint8Array> {
@@ -106,7 +107,7 @@ async function* sampleTar(): AsyncGenerator<Uint8Array> {
 }
 
 /** Operations that return fixed sample results, and record their calls. */
-export function standIns(): Operations & { readonly calls: unknown[][] } {
+export function createStubAdminOperations(): AdminOperations & { readonly calls: unknown[][] } {
   const calls: unknown[][] = []
   const recordCall = <T>(name: string, value: T, ...args: unknown[]): T => {
     calls.push([name, ...args])
@@ -115,16 +116,16 @@ export function standIns(): Operations & { readonly calls: unknown[][] } {
   return {
     calls,
     jobs: {
-      list: (page) => recordCall('jobs.list', { items: [job], next: JOB_ID }, page),
+      list: (page) => recordCall('jobs.list', { items: [sampleJob], next: SAMPLE_JOB_ID }, page),
       get: (id) => {
         assertKnownJob(id)
-        return job
+        return sampleJob
       },
-      items: (id, page) => recordCall('jobs.items', { items: [jobItem] }, id, page),
+      items: (id, page) => recordCall('jobs.items', { items: [sampleJobItem] }, id, page),
       events: () => sampleEvents(),
       cancel: (id) => {
         assertKnownJob(id)
-        return recordCall('jobs.cancel', { ...job, state: 'cancelled' as const }, id)
+        return recordCall('jobs.cancel', { ...sampleJob, state: 'cancelled' as const }, id)
       },
     },
     warm: {
@@ -134,12 +135,14 @@ export function standIns(): Operations & { readonly calls: unknown[][] } {
           { items: [{ item: 'x', outcome: 'fetch' as const }], bytes: 0, unknownSizes: 1 },
           request,
         ),
-      start: async (request) => recordCall('warm.start', job, request),
+      start: async (request) => recordCall('warm.start', sampleJob, request),
     },
-    verify: { start: async (request) => recordCall('verify.start', { ...job, kind: 'verify' as const }, request) },
+    verify: {
+      start: async (request) => recordCall('verify.start', { ...sampleJob, kind: 'verify' as const }, request),
+    },
     cacheListing: {
       listPackages: async (query) =>
-        recordCall('stock.listPackages', { items: [heldPackage], next: heldPackage.item }, query),
+        recordCall('stock.listPackages', { items: [sampleCachedPackage], next: sampleCachedPackage.item }, query),
       listModules: async (query) => recordCall('stock.listModules', { items: [sampleCachedModule] }, query),
     },
     repositories: {
@@ -149,14 +152,14 @@ export function standIns(): Operations & { readonly calls: unknown[][] } {
     },
     statistics: { read: () => statistics },
     wanted: {
-      list: async () => [{ line: jobItem.item, callers: ['ci'], lastRequestedAt: AT }],
+      list: async () => [{ line: sampleJobItem.item, callers: ['ci'], lastRequestedAt: AT }],
       clear: async () => undefined,
     },
     activity: {
       recordsCallers: true,
       read: async () => ({ hours: [], rejections: [], fetches: [], lists: [], coverage: {} }),
       listFetches: async () => ({
-        items: [{ item: jobItem.item, caller: 'ci', project: null, firstFetchedAt: AT, lastFetchedAt: AT }],
+        items: [{ item: sampleJobItem.item, caller: 'ci', project: null, firstFetchedAt: AT, lastFetchedAt: AT }],
         coverage: { since: AT, droppedUntil: null, listedWithoutFetch: null, similar: [] },
       }),
     },

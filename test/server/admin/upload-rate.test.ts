@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { atMinimumRate } from '../../../src/server/admin/request-limits.ts'
+import { enforceMinimumUploadRate } from '../../../src/server/admin/request-limits.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -11,7 +11,7 @@ async function upload(chunkBytes: number, readMs = 0): Promise<string> {
   const body = async function* () {
     for (let count = 0; count < 100; count++) yield await pause(1_000).then(() => new Uint8Array(chunkBytes))
   }
-  const reading = Array.fromAsync(atMinimumRate(body()), () => pause(readMs)).then(() => 'complete', String)
+  const reading = Array.fromAsync(enforceMinimumUploadRate(body()), () => pause(readMs)).then(() => 'complete', String)
   await vi.runAllTimersAsync()
   return await reading
 }

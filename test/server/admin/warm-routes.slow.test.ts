@@ -4,9 +4,9 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { askAdmin, readToken } from '../../fixtures/admin-client.ts'
-import { operate } from '../../fixtures/git-stage.ts'
-import { type LocalMirror, spawnMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
+import { runAdminCommand } from '../../fixtures/git-stage.ts'
+import { type InProcessTestMirror, spawnMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
@@ -17,7 +17,7 @@ const lockOf = (...names: string[]) =>
   `# Maintained by init.\n${names.map((name) => `\nprovider "${HOST}/acme/${name}" {\n  version = "1.0.0"\n}\n`).join('')}`
 
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 
 beforeAll(async () => {
   origin = await startOrigin({ hosts: [HOST, OTHER] })
@@ -37,7 +37,12 @@ afterAll(async () => {
 async function post(query: string, content: string | Buffer, { at = mirror as TestMirror, as = '--data-binary' } = {}) {
   const file = join(at.directory, 'posted.hcl')
   await writeFile(file, content)
-  const headers = ['-H', `Authorization: Bearer ${await readToken(at)}`, '--cacert', join(at.dataDir, 'trust/ca.pem')]
+  const headers = [
+    '-H',
+    `Authorization: Bearer ${await readAdminToken(at)}`,
+    '--cacert',
+    join(at.dataDir, 'trust/ca.pem'),
+  ]
   const ended = Promise.withResolvers<{ code: unknown; body: string }>()
   const child = execFile(
     'curl',
@@ -62,7 +67,7 @@ async function postStuck(name: string, at: TestMirror = mirror) {
 }
 
 const pinned = (name: string, at: TestMirror = mirror) =>
-  expect.poll(async () => (await askAdmin(at, `/pins/${name}`)).json.items, { timeout: 20_000 })
+  expect.poll(async () => (await requestAdmin(at, `/pins/${name}`)).json.items, { timeout: 20_000 })
 
 async function readAudit({ dataDir }: TestMirror) {
   const text = await readFile(join(dataDir, 'state/journals/audit.ndjson'), 'utf8')
@@ -92,7 +97,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   ])('curl succeeds or fails like the warm command if %s', async (_, lock, query, flags, fails) => {
     const { file, ended } = await post(query, lock)
     const { code, body } = await ended
-    const command = await operate(mirror, 'warm', '--lock-file', file, ...flags)
+    const command = await runAdminCommand(mirror, 'warm', '--lock-file', file, ...flags)
     expect([code, command.code !== 0], body).toEqual([fails * 22, fails === 1])
   })
 
@@ -114,11 +119,11 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     'marks the existing pin set as incomplete if nothing could be fetched: %s',
     async (name) => {
       const file = join(mirror.directory, 'next-week.hcl')
-      const exportStrictly = () => operate(mirror, 'export', `${file}.tar`, '--pins', name, '--strict')
+      const exportStrictly = () => runAdminCommand(mirror, 'export', `${file}.tar`, '--pins', name, '--strict')
       await writeFile(file, lockOf('none'))
       await warm(`pin=${name}`, lockOf('alpha'))
       if (name === 'curl') expect((await warm('pin=curl', lockOf('none'))).code).toBe('WARM_FAILED')
-      else expect((await operate(mirror, 'warm', '--lock-file', file, '--pin', name)).code).toBe(2)
+      else expect((await runAdminCommand(mirror, 'warm', '--lock-file', file, '--pin', name)).code).toBe(2)
       await pinned(name).toEqual([itemOf('alpha')])
       expect(await exportStrictly()).toMatchObject({ code: 1, stderr: expect.stringContaining('is incomplete') })
       await warm(`pin=${name}`, lockOf('alpha'))
@@ -144,7 +149,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
 
   test('a slow warm job keeps the pins that a later request has added', async () => {
     const { ended, release } = await postStuck('overtaken')
-    await askAdmin(mirror, '/pins/overtaken', { method: 'PUT', body: { items: [itemOf('alpha')] } })
+    await requestAdmin(mirror, '/pins/overtaken', { method: 'PUT', body: { items: [itemOf('alpha')] } })
     release()
     expect(JSON.parse((await ended).body).pin.items).toEqual([itemOf('alpha'), itemOf('overtaken')])
     expect((await warm('pin=overtaken', lockOf('alpha'))).pin.items).toEqual([itemOf('alpha')])
@@ -155,7 +160,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
       const sent = ['-s', '-o', '/dev/null', '-w', '%{http_code}', '-H', 'Content-Type:', '--data-binary', body]
       const trust = [
         '-H',
-        `Authorization: Bearer ${await readToken(mirror)}`,
+        `Authorization: Bearer ${await readAdminToken(mirror)}`,
         '--cacert',
         `${mirror.dataDir}/trust/ca.pem`,
       ]
@@ -171,9 +176,9 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
 
   test('fails and pins nothing if the job is cancelled', async () => {
     const { ended } = await postStuck('cancelled')
-    await askAdmin(mirror, `/jobs/${(await askAdmin(mirror, '/jobs')).json.items[0].id}`, { method: 'DELETE' })
+    await requestAdmin(mirror, `/jobs/${(await requestAdmin(mirror, '/jobs')).json.items[0].id}`, { method: 'DELETE' })
     expect(JSON.parse((await ended).body)).toMatchObject({ code: 'WARM_FAILED', state: 'cancelled' })
-    expect((await askAdmin(mirror, '/pins/cancelled')).status).toBe(404)
+    expect((await requestAdmin(mirror, '/pins/cancelled')).status).toBe(404)
   })
 
   test('a waiting request fails when the mirror stops, and the job pins after the restart', async () => {
@@ -200,7 +205,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
 describe('POST /warm options', () => {
   const providers = [{ source: 'acme/alpha' }]
   const postWarm = (query: string, body: object, token?: string) =>
-    askAdmin(mirror, `/warm?${query}`, { method: 'POST', body, ...(token && { token }) })
+    requestAdmin(mirror, `/warm?${query}`, { method: 'POST', body, ...(token && { token }) })
 
   test.each([
     ['', { providers }, 202],
@@ -225,9 +230,9 @@ describe('POST /warm options', () => {
 })
 
 describe('addresses in the API', () => {
-  const send = (path: string, body: object, method = 'POST') => askAdmin(mirror, path, { method, body })
+  const send = (path: string, body: object, method = 'POST') => requestAdmin(mirror, path, { method, body })
   const exported = async (query: string) => {
-    const { status, headers } = await askAdmin(mirror, `/export?${encodeURI(query)}`)
+    const { status, headers } = await requestAdmin(mirror, `/export?${encodeURI(query)}`)
     return [status, Number(headers['terramirror-items']), decodeURI(String(headers['terramirror-warning'] ?? ''))]
   }
   beforeAll(async () => {
@@ -245,12 +250,12 @@ describe('addresses in the API', () => {
       expect((await send('/verify', { prefix: address })).status).toBe(202)
       expect((await send('/pins/named', { items: [address] }, 'PUT')).json.held).toBe(2)
       expect((await send('/refresh', { address })).json.address).toBe(`${HOST}/acme/alpha`)
-      expect((await askAdmin(mirror, `/explain?address=${address}`)).json.address).toBe(`${HOST}/acme/alpha`)
+      expect((await requestAdmin(mirror, `/explain?address=${address}`)).json.address).toBe(`${HOST}/acme/alpha`)
     },
   )
 
   test('package list filters are case-insensitive', async () => {
-    const { json } = await askAdmin(mirror, '/packages?origin=Registry.Terraform.io&namespace=Acme&type=Alpha')
+    const { json } = await requestAdmin(mirror, '/packages?origin=Registry.Terraform.io&namespace=Acme&type=Alpha')
     expect(json.items).toHaveLength(2)
   })
 

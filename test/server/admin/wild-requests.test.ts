@@ -1,20 +1,20 @@
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type AdminStage, openAdminStage } from './admin-stage.ts'
-import { type ApiDocument, wildRequest } from './wild-requests.ts'
+import { type AdminTestServer, startAdminTestServer } from './admin-stage.ts'
+import { arbitraryAdminRequest, type OpenApiDocument } from './wild-requests.ts'
 
-let server: AdminStage
-let document: ApiDocument
+let server: AdminTestServer
+let document: OpenApiDocument
 
 beforeAll(async () => {
-  server = await openAdminStage()
+  server = await startAdminTestServer()
   document = (await server.request('/openapi.json')).json
 })
 afterAll(() => server[Symbol.asyncDispose]())
 
 test('no fuzzed request causes a 5xx, and every error response has a code and a request ID', async () => {
   const statuses = new Map<number, number>()
-  const property = fc.asyncProperty(wildRequest(document), async ({ method, path, headers, body }) => {
+  const property = fc.asyncProperty(arbitraryAdminRequest(document), async ({ method, path, headers, body }) => {
     const hasBody = body !== undefined && body !== '' && method !== 'GET' && method !== 'HEAD'
     const {
       status,

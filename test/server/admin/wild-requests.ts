@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 
 /** A generated, often malformed request to the admin API. */
-export interface WildRequest {
+export interface FuzzedAdminRequest {
   readonly method: string
   /** From the root, with the query. */
   readonly path: string
@@ -10,7 +10,7 @@ export interface WildRequest {
 }
 
 /** The parts of an OpenAPI document that are needed to generate requests. */
-export interface ApiDocument {
+export interface OpenApiDocument {
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>
   readonly components: { readonly schemas: Readonly<Record<string, Schema>> }
 }
@@ -51,7 +51,7 @@ const text = fc.oneof(
 )
 
 /** Generates requests that fit a route's schemas, requests with invalid parts, and requests for unknown paths. */
-export function wildRequest(document: ApiDocument): fc.Arbitrary<WildRequest> {
+export function arbitraryAdminRequest(document: OpenApiDocument): fc.Arbitrary<FuzzedAdminRequest> {
   const operations = Object.entries(document.paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, operation]) => ({ path, method: method.toUpperCase(), operation })),
   )
@@ -104,7 +104,7 @@ function pathOf(template: string): fc.Arbitrary<string> {
 
 function queryOf(
   parameters: readonly { readonly name: string; readonly schema: Schema }[],
-  document: ApiDocument,
+  document: OpenApiDocument,
 ): fc.Arbitrary<string> {
   const known = fc.tuple(
     ...parameters.map(({ name, schema }) =>
@@ -125,12 +125,12 @@ function queryOf(
   })
 }
 
-function bodyOf(schema: Schema, document: ApiDocument): fc.Arbitrary<string> {
+function bodyOf(schema: Schema, document: OpenApiDocument): fc.Arbitrary<string> {
   return mostly(fromSchema(schema, document), fc.jsonValue()).map((value) => JSON.stringify(value))
 }
 
 /** Generates a value that fits the schema, with an occasional invalid value at any depth. */
-function fromSchema(schema: Schema, document: ApiDocument): fc.Arbitrary<unknown> {
+function fromSchema(schema: Schema, document: OpenApiDocument): fc.Arbitrary<unknown> {
   const { $ref, type, properties, items, additionalProperties, minimum = -3, maximum = 1_000 } = schema
   if ($ref !== undefined) return fromSchema(document.components.schemas[$ref.split('/').at(-1) ?? ''] ?? {}, document)
   const wild = fc.oneof(fc.jsonValue(), text, fc.constant(Number.MAX_SAFE_INTEGER))

@@ -1,6 +1,6 @@
-import type { Answer } from './client.ts'
-import type { Question } from './question.ts'
-import type { TrueVersion } from './truth.ts'
+import type { ChaosResponse } from './client.ts'
+import type { ChaosRequest } from './question.ts'
+import type { OriginVersionModel } from './truth.ts'
 
 /** A response that a mirror must never send. */
 export class Violation extends Error {
@@ -8,15 +8,15 @@ export class Violation extends Error {
 }
 
 /** One archive of a VERSION.json. */
-export interface Entry {
+export interface VersionJsonArchiveEntry {
   readonly url: string
   readonly digest: string
   readonly h1: readonly string[]
 }
 
 /** Reads an entry: a link and hashes, `zh:` first. @throws Violation */
-export function readEntry(platform: string, entry: unknown): Entry {
-  if (!isRecord(entry) || typeof entry.url !== 'string' || !Array.isArray(entry.hashes)) {
+export function parseArchiveEntry(platform: string, entry: unknown): VersionJsonArchiveEntry {
+  if (!isPlainObject(entry) || typeof entry.url !== 'string' || !Array.isArray(entry.hashes)) {
     throw new Violation(`the entry of ${platform} is ${JSON.stringify(entry)}`)
   }
   const [first, ...rest] = entry.hashes.map(String)
@@ -27,7 +27,7 @@ export function readEntry(platform: string, entry: unknown): Entry {
 }
 
 /** @throws Violation unless the link is relative and leads to that archive */
-export function assertLink(url: string, { provider, version }: TrueVersion, platform: string): void {
+export function assertArchiveLink(url: string, { provider, version }: OriginVersionModel, platform: string): void {
   const providerPath = `/providers/${provider.name}/`
   const base = new URL(`https://mirror.test${providerPath}${version}.json`)
   const resolved = new URL(url, base)
@@ -41,34 +41,34 @@ export function assertLink(url: string, { provider, version }: TrueVersion, plat
  * Returns the start and the exclusive end of a partial response.
  * @throws Violation
  */
-export function rangeOf(header: string | undefined, bytes: Buffer): [number, number] {
+export function parseContentRange(header: string | undefined, bytes: Buffer): [number, number] {
   const [, first, last, size] = /^bytes (\d+)-(\d+)\/(\d+)$/.exec(header ?? '') ?? []
   if (Number(size) !== bytes.length || Number(last) >= bytes.length) throw new Violation(`Content-Range is ${header}`)
   return [Number(first), Number(last) + 1]
 }
 
 /** @throws Violation unless the response is a complete JSON object */
-export function parseObject({ status, headers, body, whole }: Answer): Record<string, unknown> {
+export function parseJsonResponse({ status, headers, body, whole }: ChaosResponse): Record<string, unknown> {
   if (!whole || headers['content-length'] !== String(body.length)) throw new Violation('a body without its length')
   if (headers['content-type'] !== 'application/json') throw new Violation(`Content-Type ${headers['content-type']}`)
   try {
     const document: unknown = JSON.parse(body.toString())
-    if (isRecord(document)) return document
+    if (isPlainObject(document)) return document
   } catch {
     // Reported below.
   }
   throw new Violation(`the body of a ${status} is no JSON object: ${body.toString().slice(0, 200)}`)
 }
 
-export function isRecord(value: unknown): value is Record<string, unknown> {
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-export function isEmptyRecord(value: unknown): boolean {
-  return isRecord(value) && Object.keys(value).length === 0
+export function isEmptyObject(value: unknown): boolean {
+  return isPlainObject(value) && Object.keys(value).length === 0
 }
 
 /** @throws Violation if the mirror may not serve that host */
-export function assertNotForeign({ foreign }: Question): void {
+export function assertHostIsServed({ foreign }: ChaosRequest): void {
   if (foreign) throw new Violation('a host that is not served got an answer')
 }

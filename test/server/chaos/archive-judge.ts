@@ -1,17 +1,17 @@
 import { createHash } from 'node:crypto'
-import { assertNotForeign, rangeOf, Violation } from './answer-format.ts'
-import type { Answer } from './client.ts'
-import type { ContentJudge } from './content-judge.ts'
-import type { Knowledge } from './knowledge.ts'
-import type { Question } from './question.ts'
-import type { Content, TrueVersion } from './truth.ts'
+import { assertHostIsServed, parseContentRange, Violation } from './answer-format.ts'
+import type { ChaosResponse } from './client.ts'
+import type { ServedDigestChecker } from './content-judge.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import type { ChaosRequest } from './question.ts'
+import type { OriginVersionModel, ReleaseArchiveSet } from './truth.ts'
 
 /** Compares served archives with the published ones, byte for byte. */
-export class ArchiveJudge {
-  readonly #contents: ContentJudge
-  readonly #cacheModel: Knowledge
+export class ArchiveResponseChecker {
+  readonly #contents: ServedDigestChecker
+  readonly #cacheModel: ExpectedCacheModel
 
-  constructor(contents: ContentJudge, cacheModel: Knowledge) {
+  constructor(contents: ServedDigestChecker, cacheModel: ExpectedCacheModel) {
     this.#contents = contents
     this.#cacheModel = cacheModel
   }
@@ -20,13 +20,14 @@ export class ArchiveJudge {
    * Checks an archive, or a range of it, and records that it is cached from now on.
    * @throws Violation
    */
-  checkComplete(request: Question, response: Answer, life: number): void {
+  checkComplete(request: ChaosRequest, response: ChaosResponse, life: number): void {
     const { status, headers, body } = response
     const { version, platform } = this.#servable(request)
     const content = this.#findContent(request, response)
     const archive = content.archives.get(platform)
     if (archive === undefined) throw new Violation(`there is no archive for ${platform}`)
-    const [start, end] = status === 200 ? [0, archive.bytes.length] : rangeOf(headers['content-range'], archive.bytes)
+    const [start, end] =
+      status === 200 ? [0, archive.bytes.length] : parseContentRange(headers['content-range'], archive.bytes)
     if (headers['content-length'] !== String(end - start)) {
       throw new Violation(`Content-Length is ${headers['content-length']} for ${end - start} bytes`)
     }
@@ -40,7 +41,7 @@ export class ArchiveJudge {
   }
 
   /** @throws Violation */
-  checkHead(request: Question, response: Answer): void {
+  checkHead(request: ChaosRequest, response: ChaosResponse): void {
     const { headers, body } = response
     const { version, platform } = this.#servable(request)
     const archive = this.#findContent(request, response).archives.get(platform)
@@ -60,7 +61,7 @@ export class ArchiveJudge {
    * A client that disconnected must have received a prefix of the right bytes, or nothing.
    * @throws Violation
    */
-  checkAborted(request: Question, response: Answer): void {
+  checkAborted(request: ChaosRequest, response: ChaosResponse): void {
     const { platform = '' } = request
     if (response.status !== 200 || response.body.length === 0) return
     const archive = this.#findContent(request, response).archives.get(platform)
@@ -73,7 +74,7 @@ export class ArchiveJudge {
    * A 304 or 416 must refer to an archive that the mirror may serve.
    * @throws Violation
    */
-  checkWithoutBody(request: Question, response: Answer, head: boolean): void {
+  checkWithoutBody(request: ChaosRequest, response: ChaosResponse, head: boolean): void {
     const { platform } = this.#servable(request)
     const { bytes } = this.#findContent(request, response, !head).archives.get(platform) ?? {}
     if (response.body.length > 0) throw new Violation(`an answer ${response.status} has a body`)
@@ -87,10 +88,10 @@ export class ArchiveJudge {
    * archive reflects only its checksums, not its bytes.
    */
   #findContent(
-    request: Question,
-    response: Answer,
+    request: ChaosRequest,
+    response: ChaosResponse,
     asArchive = response.headers['content-length'] !== undefined,
-  ): Content {
+  ): ReleaseArchiveSet {
     const { version, platform } = this.#servable(request)
     const { etag } = response.headers
     const digest = /^"([0-9a-f]{64})"$/.exec(etag ?? '')?.[1]
@@ -98,8 +99,8 @@ export class ArchiveJudge {
     return this.#contents.find(version, new Map([[platform, { digest }]]), { span: response.span, asArchive })
   }
 
-  #servable(request: Question): { version: TrueVersion; platform: string } {
-    assertNotForeign(request)
+  #servable(request: ChaosRequest): { version: OriginVersionModel; platform: string } {
+    assertHostIsServed(request)
     const { version, platform } = request
     if (version === undefined || platform === undefined) throw new Violation('an archive of something that is none')
     return { version, platform }

@@ -4,48 +4,48 @@ import { mkdtemp, readdir, readFile, readlink, rm, writeFile } from 'node:fs/pro
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import { PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
+import { MIRROR_PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { CHAOS_MIRROR } from '../../programs.ts'
-import { type Answer, type Ask, Client } from './client.ts'
+import { ChaosHttpClient, type ChaosRequestOptions, type ChaosResponse } from './client.ts'
 import type { DiskFault } from './disk-fault.ts'
-import { LENIENT_HOST } from './edition.ts'
-import type { MachineWatch } from './machine-watch.ts'
-import { type Circumstances, MirrorHistory } from './mirror-history.ts'
-import type { Order, Usage } from './mirror-process.ts'
-import type { Span } from './timeline.ts'
-import type { World } from './world.ts'
+import { UNSIGNED_ALLOWED_HOST } from './edition.ts'
+import type { CpuContentionMonitor } from './machine-watch.ts'
+import { type MirrorFaultConditions, MirrorFaultHistory } from './mirror-history.ts'
+import type { MirrorProcessCommand, ProcessResourceUsage } from './mirror-process.ts'
+import type { TimeSpan } from './timeline.ts'
+import type { ChaosOriginModel } from './world.ts'
 
 const LOG_LINES = 4_000
 /** How long the process may take to start, stop or execute a command. */
 const PROCESS_TIMEOUT_MS = 120_000
 
 /** A mirror process that can be restarted on the same data directory. Each run of the process is one "life". */
-export class ChaosMirror implements AsyncDisposable {
+export class ChaosMirrorProcess implements AsyncDisposable {
   readonly directory: string
   /** Set when the process has ended by itself. */
   crash: string | undefined
   readonly #log: string[] = []
   readonly #origin: TestOrigin
-  readonly #machine: MachineWatch
-  readonly #history = new MirrorHistory()
+  readonly #machine: CpuContentionMonitor
+  readonly #history = new MirrorFaultHistory()
   readonly #waiting = new Map<number, (result: unknown) => void>()
   #commandCount = 0
   #child: ChildProcess | undefined
-  #client: Client | undefined
+  #client: ChaosHttpClient | undefined
   #expectsEnd = false
 
-  private constructor(directory: string, { origin, machine }: World) {
+  private constructor(directory: string, { origin, machine }: ChaosOriginModel) {
     this.directory = directory
     this.#origin = origin
     this.#machine = machine
   }
 
   /** Prepares the directory. Call `start` next. */
-  static async create(world: World): Promise<ChaosMirror> {
+  static async create(world: ChaosOriginModel): Promise<ChaosMirrorProcess> {
     const directory = await mkdtemp(join(tmpdir(), 'chaos-mirror-'))
     await writeFile(join(directory, 'origin-ca.pem'), world.origin.caPem)
-    return new ChaosMirror(directory, world)
+    return new ChaosMirrorProcess(directory, world)
   }
 
   get dataDir(): string {
@@ -80,7 +80,7 @@ export class ChaosMirror implements AsyncDisposable {
       // Nothing is inherited: what is open must be the mirror's own.
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       // Compiled once for all lives.
-      env: PROCESS_ENV,
+      env: MIRROR_PROCESS_ENV,
     })
     this.#child = child
     this.#machine.follow(this.pid)
@@ -95,7 +95,7 @@ export class ChaosMirror implements AsyncDisposable {
       this.#waiting.delete(id)
     })
     const { url, caFile } = await this.#withTimeout(started.promise, child, 'start')
-    this.#client = new Client(url, await readFile(caFile, 'utf8'))
+    this.#client = new ChaosHttpClient(url, await readFile(caFile, 'utf8'))
     await this.#history.recordUp()
   }
 
@@ -129,8 +129,8 @@ export class ChaosMirror implements AsyncDisposable {
     else if (this.#history.activeDiskFault === undefined) await this.#history.beginDiskFault(fault.kind, apply)
   }
 
-  async usage(): Promise<Usage> {
-    return (await this.#sendCommand({ order: 'usage' })) as Usage
+  async usage(): Promise<ProcessResourceUsage> {
+    return (await this.#sendCommand({ order: 'usage' })) as ProcessResourceUsage
   }
 
   /** Where the file descriptors of the process lead. */
@@ -140,7 +140,7 @@ export class ChaosMirror implements AsyncDisposable {
     return Promise.all(names.map((name) => readlink(join(directory, name)).catch(() => 'gone')))
   }
 
-  async request(path: string, options?: Ask): Promise<Answer> {
+  async request(path: string, options?: ChaosRequestOptions): Promise<ChaosResponse> {
     const client = this.#client
     if (client !== undefined) return client.request(path, options)
     const now = performance.now()
@@ -154,7 +154,7 @@ export class ChaosMirror implements AsyncDisposable {
   }
 
   /** The state of the mirror during a request. */
-  getConditions(span: Span): Circumstances {
+  getConditions(span: TimeSpan): MirrorFaultConditions {
     return this.#history.getConditions(span)
   }
 
@@ -177,7 +177,7 @@ export class ChaosMirror implements AsyncDisposable {
     await this.#history.endDiskFault(async () => undefined)
   }
 
-  #sendCommand(command: Order): Promise<unknown> {
+  #sendCommand(command: MirrorProcessCommand): Promise<unknown> {
     const child = this.#child
     if (child === undefined) return Promise.resolve(undefined)
     this.#commandCount += 1
@@ -224,7 +224,7 @@ export class ChaosMirror implements AsyncDisposable {
     const origins = Object.fromEntries(
       hosts.map((host) => [
         host,
-        host === LENIENT_HOST ? { ...origin, verification: { signatures: 'whenListed' } } : origin,
+        host === UNSIGNED_ALLOWED_HOST ? { ...origin, verification: { signatures: 'whenListed' } } : origin,
       ]),
     )
     return {

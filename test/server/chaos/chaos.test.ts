@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { run } from './run.ts'
+import { runChaosTest } from './run.ts'
 
 /** These seeds are fixed. `npm run soak` tries others. */
 const SEEDS = process.env.HEAVY === undefined ? [11] : [11, 12]
@@ -10,7 +10,7 @@ describe.concurrent('random client, origin, clock, disk and process faults', () 
     'the mirror serves no wrong byte, never confuses an outage with a 404, and leaks nothing (seed %i)',
     { timeout: 900_000 },
     async (seed) => {
-      const report = await run({ seed, steps: STEPS })
+      const report = await runChaosTest({ seed, steps: STEPS })
       const { steps, seconds, busySeconds, lives, idleSamples } = report
       const time = `${seconds} s (machine busy for ${busySeconds} s)`
       console.info(

@@ -1,26 +1,26 @@
 import { Violation } from './answer-format.ts'
-import type { ChaosMirror } from './chaos-mirror.ts'
-import type { Answer, Ask } from './client.ts'
-import type { Judge } from './judge.ts'
-import type { Knowledge } from './knowledge.ts'
-import { pathOf, type Question } from './question.ts'
-import type { Random } from './random.ts'
-import type { TrueVersion } from './truth.ts'
-import type { World } from './world.ts'
+import type { ChaosMirrorProcess } from './chaos-mirror.ts'
+import type { ChaosRequestOptions, ChaosResponse } from './client.ts'
+import type { ChaosResponseChecker } from './judge.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import { type ChaosRequest, toRequestPath } from './question.ts'
+import type { SeededRandom } from './random.ts'
+import type { OriginVersionModel } from './truth.ts'
+import type { ChaosOriginModel } from './world.ts'
 
 /** Requests that may run during the following steps. */
 const MAX_PENDING = 12
 
 /** Everything that a step works on. */
-export interface ChaosParts {
-  readonly random: Random
-  readonly world: World
-  readonly mirror: ChaosMirror
-  readonly cacheModel: Knowledge
-  readonly checker: Judge
+export interface ChaosRunParts {
+  readonly random: SeededRandom
+  readonly world: ChaosOriginModel
+  readonly mirror: ChaosMirrorProcess
+  readonly cacheModel: ExpectedCacheModel
+  readonly checker: ChaosResponseChecker
 }
 
-export interface Pose extends Ask {
+export interface CheckedRequestOptions extends ChaosRequestOptions {
   /** Does not wait for the response, so the following steps overlap with the request. */
   readonly background?: boolean
   /** Overrides the request's usual path. */
@@ -28,12 +28,12 @@ export interface Pose extends Ask {
 }
 
 /** The state of a chaos test: its parts, the pending requests, and the first violation. */
-export class Chaos {
-  readonly random: Random
-  readonly world: World
-  readonly mirror: ChaosMirror
-  readonly cacheModel: Knowledge
-  readonly checker: Judge
+export class ChaosRun {
+  readonly random: SeededRandom
+  readonly world: ChaosOriginModel
+  readonly mirror: ChaosMirrorProcess
+  readonly cacheModel: ExpectedCacheModel
+  readonly checker: ChaosResponseChecker
   /** What was done, a line each. */
   readonly trail: string[] = []
   /** Response counts by route and status. */
@@ -46,7 +46,7 @@ export class Chaos {
   step = 0
   readonly #pending = new Set<Promise<unknown>>()
 
-  constructor(parts: ChaosParts) {
+  constructor(parts: ChaosRunParts) {
     this.random = parts.random
     this.world = parts.world
     this.mirror = parts.mirror
@@ -65,8 +65,11 @@ export class Chaos {
   }
 
   /** Sends a request and checks the response. A background request resolves without waiting for it. */
-  async requestAndCheck(request: Question, options: Pose = {}): Promise<Answer | undefined> {
-    const { background = false, path = pathOf(request), ...clientOptions } = options
+  async requestAndCheck(
+    request: ChaosRequest,
+    options: CheckedRequestOptions = {},
+  ): Promise<ChaosResponse | undefined> {
+    const { background = false, path = toRequestPath(request), ...clientOptions } = options
     const label = `${clientOptions.method ?? 'GET'} ${path}${describe(clientOptions)}`
     this.log(`${label}${background ? ' (background)' : ''}`)
     if (request.route === 'archive' && request.version !== undefined) this.cacheModel.recordRequested(request.version)
@@ -77,7 +80,7 @@ export class Chaos {
         this.checker.check(request, response, clientOptions.method === 'HEAD')
       } catch (error) {
         if (!(error instanceof Violation)) throw error
-        const history = request.version === undefined ? '' : `\n  published: ${historyOf(request.version)}`
+        const history = request.version === undefined ? '' : `\n  published: ${formatPublishHistory(request.version)}`
         const at = `${(response.span.from / 1_000).toFixed(2)}-${(response.span.to / 1_000).toFixed(2)}`
         this.fail(
           `step ${startStep}: ${label} at ${at}\n  ${error.message}\n  got ${summarize(response)}${history}`,
@@ -101,7 +104,11 @@ export class Chaos {
   }
 
   /** Requests a path whose status does not depend on the state of the test. */
-  async expectStatus(path: string, expected: readonly number[], clientOptions: Ask = {}): Promise<Answer> {
+  async expectStatus(
+    path: string,
+    expected: readonly number[],
+    clientOptions: ChaosRequestOptions = {},
+  ): Promise<ChaosResponse> {
     this.log(`${clientOptions.method ?? 'GET'} ${path} (expecting ${expected.join(' or ')})`)
     const response = await this.mirror.request(path, clientOptions)
     const count = `fixed ${response.status}`
@@ -116,13 +123,13 @@ export class Chaos {
   }
 
   /** Records a violation. Only the first one is kept. */
-  fail(text: string, about?: Question): void {
+  fail(text: string, about?: ChaosRequest): void {
     if (this.violation !== undefined) return
     this.violation = text
     this.subject = about && [about.provider.name, about.version?.version ?? '']
   }
 
-  #count({ route }: Question, { status, left, headers }: Answer): void {
+  #count({ route }: ChaosRequest, { status, left, headers }: ChaosResponse): void {
     const outcome = headers['terramirror-cache'] ?? ''
     const key = left ? `${route} left` : `${route} ${status} ${outcome}`.trimEnd()
     this.responseCounts[key] = (this.responseCounts[key] ?? 0) + 1
@@ -130,7 +137,7 @@ export class Chaos {
 }
 
 /** Describes everything that the origin has published for a version, for failure reports. */
-export function historyOf({ editions, listed }: TrueVersion): string {
+export function formatPublishHistory({ editions, listed }: OriginVersionModel): string {
   const at = (time: number): string => (Number.isFinite(time) ? (time / 1_000).toFixed(2) : 'now')
   const lines = editions.map(
     ({ content, platforms, verdict, signed, refusedPlatforms, period }) =>
@@ -140,13 +147,13 @@ export function historyOf({ editions, listed }: TrueVersion): string {
   return [...lines, `listed ${listed.map(({ from, to }) => `${at(from)}-${at(to)}`)}`].join('\n    ')
 }
 
-function describe({ headers, leaveAfterBytes, leaveAfterMs, pauseMs }: Ask): string {
+function describe({ headers, leaveAfterBytes, leaveAfterMs, pauseMs }: ChaosRequestOptions): string {
   const facts = { ...headers, leaveAfterBytes, leaveAfterMs, pauseMs }
   const defined = Object.entries(facts).filter(([, value]) => value !== undefined)
   return defined.map(([name, value]) => ` ${name}=${value}`).join('')
 }
 
-function summarize({ status, headers, body, trouble, span }: Answer): string {
+function summarize({ status, headers, body, trouble, span }: ChaosResponse): string {
   const outcome = headers['terramirror-cache'] ?? '-'
   const text = headers['content-type'] === 'application/json' ? body.toString().slice(0, 1_200) : `${body.length} bytes`
   const tookMs = Math.round(span.to - span.from)

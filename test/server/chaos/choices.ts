@@ -1,7 +1,7 @@
-import type { Chaos } from './chaos.ts'
-import { LENIENT_HOST, type Signing, type Size } from './edition.ts'
-import type { Question } from './question.ts'
-import { TrueProvider, TrueVersion } from './truth.ts'
+import type { ChaosRun } from './chaos.ts'
+import { type ArchiveSizeClass, type ReleaseSigningMode, UNSIGNED_ALLOWED_HOST } from './edition.ts'
+import type { ChaosRequest } from './question.ts'
+import { OriginProviderModel, OriginVersionModel } from './truth.ts'
 
 /** Providers that are published sooner or later. */
 const PROVIDERS = [
@@ -12,25 +12,31 @@ const PROVIDERS = [
   'registry.example.test/umbrella/late',
   'other.example.test/acme/widget',
   'other.example.test/solo/gear',
-  `${LENIENT_HOST}/acme/widget`,
-  `${LENIENT_HOST}/plain/tool`,
-  `${LENIENT_HOST}/turning/coat`,
+  `${UNSIGNED_ALLOWED_HOST}/acme/widget`,
+  `${UNSIGNED_ALLOWED_HOST}/plain/tool`,
+  `${UNSIGNED_ALLOWED_HOST}/turning/coat`,
 ] as const
 
-export const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64', 'freebsd_386'] as const
+export const CHAOS_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64', 'freebsd_386'] as const
 
 /** Some requests are for items that were never published. */
-export function chooseQuestion(chaos: Chaos, route: Question['route']): Question {
+export function pickRandomRequest(chaos: ChaosRun, route: ChaosRequest['route']): ChaosRequest {
   const { random } = chaos
   const kind = random.weighted({ published: 88, unpublished: 8, foreign: 4 })
   if (kind === 'foreign') return createUnservedHostRequest(route, random.int(1, 50))
   const provider =
-    kind === 'published' ? choosePublished(chaos) : new TrueProvider(`${host(chaos)}/ghost/g${random.int(1, 30)}`)
+    kind === 'published'
+      ? pickPublishedProvider(chaos)
+      : new OriginProviderModel(`${host(chaos)}/ghost/g${random.int(1, 30)}`)
   if (route === 'index') return { route, provider, foreign: false, version: undefined, platform: undefined }
-  return chooseFrom(chaos, route, provider)
+  return pickRequestForProvider(chaos, route, provider)
 }
 
-export function chooseFrom(chaos: Chaos, route: 'document' | 'archive', provider: TrueProvider): Question {
+export function pickRequestForProvider(
+  chaos: ChaosRun,
+  route: 'document' | 'archive',
+  provider: OriginProviderModel,
+): ChaosRequest {
   const { random } = chaos
   const known = [...provider.versions.values()]
   const version =
@@ -40,27 +46,27 @@ export function chooseFrom(chaos: Chaos, route: 'document' | 'archive', provider
     provider,
     foreign: false,
     version,
-    platform: route === 'archive' ? choosePlatform(chaos, version) : undefined,
+    platform: route === 'archive' ? pickRandomPlatform(chaos, version) : undefined,
   }
 }
 
 /** A platform, mostly one that the version has or had. */
-export function choosePlatform({ random }: Chaos, version: TrueVersion): string {
+export function pickRandomPlatform({ random }: ChaosRun, version: OriginVersionModel): string {
   const { platforms } = version
-  return platforms.length > 0 && random.chance(0.93) ? random.pick(platforms) : random.pick(PLATFORMS)
+  return platforms.length > 0 && random.chance(0.93) ? random.pick(platforms) : random.pick(CHAOS_PLATFORMS)
 }
 
 /** A provider that was published at some time. @throws Error if there is none yet */
-export function choosePublished({ random, world }: Chaos): TrueProvider {
+export function pickPublishedProvider({ random, world }: ChaosRun): OriginProviderModel {
   return random.pick(world.providers)
 }
 
-export function chooseProvider({ random, world }: Chaos): TrueProvider {
+export function pickProviderToPublish({ random, world }: ChaosRun): OriginProviderModel {
   return world.provider(random.pick(PROVIDERS))
 }
 
 /** A version that the provider does not have yet, in one of the spellings that origins use. */
-export function nextVersion({ random }: Chaos, provider: TrueProvider): TrueVersion {
+export function createNextVersion({ random }: ChaosRun, provider: OriginProviderModel): OriginVersionModel {
   const number = provider.versions.size + 1
   const kind = random.weighted({ plain: 80, pre: 8, build: 6, short: 6 })
   if (kind === 'pre') return provider.version(`1.${number}.0-beta.${random.int(1, 9)}`)
@@ -70,18 +76,18 @@ export function nextVersion({ random }: Chaos, provider: TrueProvider): TrueVers
 }
 
 /** Some platforms, in a random order; at least one. */
-export function somePlatforms({ random }: Chaos): string[] {
-  const chosen = PLATFORMS.filter(() => random.chance(0.5))
+export function pickPlatformSubset({ random }: ChaosRun): string[] {
+  const chosen = CHAOS_PLATFORMS.filter(() => random.chance(0.5))
   return chosen.length === 0 ? ['linux_amd64'] : chosen
 }
 
 /** The signing of the provider's next edition. */
-export function chooseSigning({ random }: Chaos, { host, namespace }: TrueProvider): Signing {
+export function pickSigningMode({ random }: ChaosRun, { host, namespace }: OriginProviderModel): ReleaseSigningMode {
   if (namespace === 'shady') {
     return random.pick(['good', 'unsigned', 'wrong key', 'revoked key', 'two digests', 'one bad shasum'])
   }
   if (namespace === 'plain') return 'unsigned'
-  if (host === LENIENT_HOST) return random.weighted({ good: 30, unsigned: 60, 'wrong key': 5, 'other key': 5 })
+  if (host === UNSIGNED_ALLOWED_HOST) return random.weighted({ good: 30, unsigned: 60, 'wrong key': 5, 'other key': 5 })
   return random.weighted({
     good: 82,
     'other key': 6,
@@ -93,21 +99,21 @@ export function chooseSigning({ random }: Chaos, { host, namespace }: TrueProvid
   })
 }
 
-export function chooseSize({ random }: Chaos, { type }: TrueProvider): Size {
+export function pickArchiveSize({ random }: ChaosRun, { type }: OriginProviderModel): ArchiveSizeClass {
   if (type === 'heavy') return 'large'
   return random.weighted({ small: 80, large: 10, 'no zip': 10 })
 }
 
-function createUnservedHostRequest(route: Question['route'], number: number): Question {
-  const provider = new TrueProvider(`foreign${number}.example.test/acme/widget`)
-  const version = route === 'index' ? undefined : new TrueVersion(provider, '1.0.0', '1.0.0')
+function createUnservedHostRequest(route: ChaosRequest['route'], number: number): ChaosRequest {
+  const provider = new OriginProviderModel(`foreign${number}.example.test/acme/widget`)
+  const version = route === 'index' ? undefined : new OriginVersionModel(provider, '1.0.0', '1.0.0')
   return { route, provider, foreign: true, version, platform: route === 'archive' ? 'linux_amd64' : undefined }
 }
 
-function host({ random, world }: Chaos): string {
+function host({ random, world }: ChaosRun): string {
   return random.pick(world.hosts)
 }
 
-function createUnknownVersion(provider: TrueProvider, number: number): TrueVersion {
-  return new TrueVersion(provider, `9.9.${number}`, `9.9.${number}`)
+function createUnknownVersion(provider: OriginProviderModel, number: number): OriginVersionModel {
+  return new OriginVersionModel(provider, `9.9.${number}`, `9.9.${number}`)
 }

@@ -1,13 +1,13 @@
-import type { Chaos } from './chaos.ts'
-import { chooseFrom, choosePlatform, choosePublished, chooseQuestion } from './choices.ts'
-import { type Question, scopeOf } from './question.ts'
-import type { Step } from './step.ts'
+import type { ChaosRun } from './chaos.ts'
+import { pickPublishedProvider, pickRandomPlatform, pickRandomRequest, pickRequestForProvider } from './choices.ts'
+import { type ChaosRequest, toOriginRequestScope } from './question.ts'
+import type { ChaosStep } from './step.ts'
 
 const BACKGROUND = 0.35
 const LEAVE = 0.3
 
 /** What clients do. */
-export const CLIENT_STEPS: Readonly<Record<string, Step>> = {
+export const CLIENT_CHAOS_STEPS: Readonly<Record<string, ChaosStep>> = {
   index: { weight: 150, run: (chaos) => sendRandomRequest(chaos, 'index') },
   document: { weight: 190, run: (chaos) => sendRandomRequest(chaos, 'document') },
   archive: { weight: 180, run: (chaos) => sendRandomRequest(chaos, 'archive') },
@@ -32,32 +32,35 @@ export const CLIENT_STEPS: Readonly<Record<string, Step>> = {
 }
 
 async function sendRandomRequest(
-  chaos: Chaos,
-  route: Question['route'],
+  chaos: ChaosRun,
+  route: ChaosRequest['route'],
   options: Record<string, unknown> = {},
 ): Promise<void> {
-  await chaos.requestAndCheck(chooseQuestion(chaos, route), { ...options, background: chaos.random.chance(BACKGROUND) })
+  await chaos.requestAndCheck(pickRandomRequest(chaos, route), {
+    ...options,
+    background: chaos.random.chance(BACKGROUND),
+  })
 }
 
 /** Like a real client, requests the version list, one VERSION.json, and the archive that it links to. */
-async function install(chaos: Chaos): Promise<void> {
-  const provider = choosePublished(chaos)
+async function install(chaos: ChaosRun): Promise<void> {
+  const provider = pickPublishedProvider(chaos)
   await chaos.requestAndCheck({ route: 'index', provider, foreign: false, version: undefined, platform: undefined })
-  const request = chooseFrom(chaos, 'document', provider)
+  const request = pickRequestForProvider(chaos, 'document', provider)
   const document = await chaos.requestAndCheck(request)
   const { version } = request
   if (document?.status !== 200 || version === undefined) return
   const { archives } = JSON.parse(document.body.toString()) as { archives: Record<string, { url: string }> }
   // Which platforms there are depends on timing; which one is wanted does not.
-  const platform = choosePlatform(chaos, version)
+  const platform = pickRandomPlatform(chaos, version)
   const link = archives[platform]?.url
   if (link === undefined) return
   const path = new URL(link, `https://mirror.test/providers/${provider.name}/${version.version}.json`).pathname
   await chaos.requestAndCheck({ ...request, route: 'archive', platform }, { path })
 }
 
-async function sendConditionalRequest(chaos: Chaos): Promise<void> {
-  const request = chooseQuestion(chaos, 'archive')
+async function sendConditionalRequest(chaos: ChaosRun): Promise<void> {
+  const request = pickRandomRequest(chaos, 'archive')
   const { version, platform = '' } = request
   const digest = version?.editions.at(-1)?.content.archives.get(platform)?.digest ?? '0'.repeat(64)
   const header = chaos.random.pick(['if-none-match', 'if-range'])
@@ -66,9 +69,9 @@ async function sendConditionalRequest(chaos: Chaos): Promise<void> {
 }
 
 /** Sends many identical requests, and aborts some. Without faults, the origin gets at most one archive request. */
-async function burst(chaos: Chaos, route: Question['route']): Promise<void> {
+async function burst(chaos: ChaosRun, route: ChaosRequest['route']): Promise<void> {
   const { random, world, mirror } = chaos
-  const request = chooseQuestion(chaos, route)
+  const request = pickRandomRequest(chaos, route)
   const from = performance.now()
   const before = world.archiveRequests(request)
   const clients = Array.from({ length: random.int(5, 20) }, () => {
@@ -78,7 +81,7 @@ async function burst(chaos: Chaos, route: Question['route']): Promise<void> {
   const responses = await Promise.all(clients)
   const span = { from, to: performance.now() }
   const conditions = mirror.getConditions(span)
-  const alone = world.faults.count === 0 && world.faults.findAffecting(scopeOf(request), span).length === 0
+  const alone = world.faults.count === 0 && world.faults.findAffecting(toOriginRequestScope(request), span).length === 0
   const good = responses.every((response) => response?.left || response?.status === 200)
   const calm =
     alone && good && !conditions.disturbed && !conditions.unwritable && request.version?.editions.length === 1
@@ -87,14 +90,17 @@ async function burst(chaos: Chaos, route: Question['route']): Promise<void> {
     chaos.fail(`the origin was asked ${count} times for one archive: ${responses.map((each) => each?.status)}`, request)
 }
 
-async function disconnectEarly(chaos: Chaos): Promise<void> {
+async function disconnectEarly(chaos: ChaosRun): Promise<void> {
   const { random } = chaos
   const options = random.pick([
     { leaveAfterBytes: random.int(0, 60_000) },
     { leaveAfterMs: random.int(0, 60) },
     { pauseMs: 50, leaveAfterMs: random.int(60, 200) },
   ])
-  await chaos.requestAndCheck(chooseQuestion(chaos, 'archive'), { ...options, background: random.chance(BACKGROUND) })
+  await chaos.requestAndCheck(pickRandomRequest(chaos, 'archive'), {
+    ...options,
+    background: random.chance(BACKGROUND),
+  })
 }
 
 const HOSTILE = [
@@ -111,7 +117,7 @@ const HOSTILE = [
   '/providers/user:pass@registry.example.test/acme/widget/index.json',
 ] as const
 
-async function sendHostileRequest(chaos: Chaos): Promise<void> {
+async function sendHostileRequest(chaos: ChaosRun): Promise<void> {
   await chaos.expectStatus(chaos.random.pick(HOSTILE), [400])
 }
 
@@ -129,17 +135,17 @@ const MISTAKEN_REQUESTS: readonly [path: string, method: string, status: number]
   ['/providers/registry.example.test/acme/widget/1.0.0.json', 'DELETE', 405],
 ]
 
-async function sendMistakenRequest(chaos: Chaos): Promise<void> {
+async function sendMistakenRequest(chaos: ChaosRun): Promise<void> {
   const [path, method, status] = chaos.random.pick(MISTAKEN_REQUESTS)
   const response = await chaos.expectStatus(path, [status], { method })
   if (status === 200 && response.body.toString() !== '{"archives":{}}') chaos.fail(`${path} is not an empty document`)
 }
 
-async function checkHealth(chaos: Chaos): Promise<void> {
+async function checkHealth(chaos: ChaosRun): Promise<void> {
   await chaos.expectStatus(chaos.random.pick(['/healthz', '/readyz', '/metrics', '/']), [200])
 }
 
-function chooseRange({ random }: Chaos): string {
+function chooseRange({ random }: ChaosRun): string {
   const start = random.int(0, 400)
   return random.pick([
     `bytes=${start}-`,

@@ -1,8 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent as HttpsAgent, request } from 'node:https'
-import type { Span } from './timeline.ts'
+import type { TimeSpan } from './timeline.ts'
 
-export interface Ask {
+export interface ChaosRequestOptions {
   readonly method?: string
   readonly headers?: Record<string, string>
   /** Disconnects after this many bytes of the body. With 0, right after the headers. */
@@ -13,8 +13,8 @@ export interface Ask {
   readonly pauseMs?: number
 }
 
-export interface Answer {
-  readonly span: Span
+export interface ChaosResponse {
+  readonly span: TimeSpan
   /** 0 if there was no response. */
   readonly status: number
   readonly headers: IncomingHttpHeaders
@@ -28,7 +28,7 @@ export interface Answer {
 }
 
 /** A keep-alive client for one run of the mirror process. The caller closes it. */
-export class Client {
+export class ChaosHttpClient {
   readonly #agent: HttpsAgent
   readonly #port: number
   readonly #caPem: string
@@ -40,7 +40,7 @@ export class Client {
   }
 
   /** Sends a path exactly as given. Never rejects: errors are part of the result. */
-  request(path: string, options: Ask = {}): Promise<Answer> {
+  request(path: string, options: ChaosRequestOptions = {}): Promise<ChaosResponse> {
     const from = performance.now()
     const chunks: Buffer[] = []
     let response: IncomingMessage | undefined

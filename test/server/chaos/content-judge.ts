@@ -1,14 +1,14 @@
 import { Violation } from './answer-format.ts'
-import type { Knowledge } from './knowledge.ts'
-import { isZip } from './question.ts'
-import type { Span } from './timeline.ts'
-import type { Content, Edition, TrueVersion } from './truth.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import { hasValidZipArchives } from './question.ts'
+import type { TimeSpan } from './timeline.ts'
+import type { OriginVersionModel, PublishedReleaseEdition, ReleaseArchiveSet } from './truth.ts'
 
 /** Finds the published content that digests belong to, and checks that the mirror may serve it. */
-export class ContentJudge {
-  readonly #cacheModel: Knowledge
+export class ServedDigestChecker {
+  readonly #cacheModel: ExpectedCacheModel
 
-  constructor(cacheModel: Knowledge) {
+  constructor(cacheModel: ExpectedCacheModel) {
     this.#cacheModel = cacheModel
   }
 
@@ -18,10 +18,10 @@ export class ContentJudge {
    * @throws Violation if there is none
    */
   find(
-    version: TrueVersion,
+    version: OriginVersionModel,
     found: ReadonlyMap<string, { digest: string }>,
-    { span, asArchive }: { span: Span; asArchive: boolean },
-  ): Content {
+    { span, asArchive }: { span: TimeSpan; asArchive: boolean },
+  ): ReleaseArchiveSet {
     const editions = version.editions.filter((edition) => this.#mayAccept(version, edition, { span, asArchive }))
     const fitting = editions.find(({ content }) =>
       [...found].every(
@@ -47,11 +47,15 @@ export class ContentJudge {
     return fitting.content
   }
 
-  #mayAccept(version: TrueVersion, edition: Edition, options: { span: Span; asArchive: boolean }): boolean {
+  #mayAccept(
+    version: OriginVersionModel,
+    edition: PublishedReleaseEdition,
+    options: { span: TimeSpan; asArchive: boolean },
+  ): boolean {
     if (edition.period.from > options.span.to) return false
     if (edition.verdict !== 'unsigned') return edition.verdict === 'accepted'
     // An archive with only a checksum must at least unpack.
-    if (options.asArchive && !isZip(edition)) return false
+    if (options.asArchive && !hasValidZipArchives(edition)) return false
     return this.#cacheModel.mayAcceptUnsigned(version, edition, options.span.to)
   }
 }

@@ -1,10 +1,10 @@
 import { chmod, open, readdir, readFile, rm, stat, truncate, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Chaos } from './chaos.ts'
-import { choosePlatform, choosePublished } from './choices.ts'
-import type { TrueVersion } from './truth.ts'
+import type { ChaosRun } from './chaos.ts'
+import { pickPublishedProvider, pickRandomPlatform } from './choices.ts'
+import type { OriginVersionModel } from './truth.ts'
 
-export function blobFile(dataDir: string, digest: string): string {
+export function getBlobPath(dataDir: string, digest: string): string {
   return join(dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest)
 }
 
@@ -12,9 +12,9 @@ export function blobFile(dataDir: string, digest: string): string {
  * Damages something in the data directory. No request may be pending. While the mirror runs, the damage is visible in
  * the file's metadata, because a bit flip that keeps the mtime is only detected after the next start.
  */
-export async function damage(chaos: Chaos): Promise<void> {
+export async function damageRandomData(chaos: ChaosRun): Promise<void> {
   const { random } = chaos
-  const version = random.pickLate([...choosePublished(chaos).versions.values()])
+  const version = random.pickLate([...pickPublishedProvider(chaos).versions.values()])
   const what = random.weighted({ blob: 50, record: 40, trust: 4, lists: 6 })
   if (what === 'blob') await damageBlob(chaos, version)
   else if (what === 'record') await damageRecord(chaos, version)
@@ -22,14 +22,14 @@ export async function damage(chaos: Chaos): Promise<void> {
   else await loseLists(chaos)
 }
 
-async function damageBlob(chaos: Chaos, version: TrueVersion): Promise<void> {
+async function damageBlob(chaos: ChaosRun, version: OriginVersionModel): Promise<void> {
   const { random, mirror, cacheModel } = chaos
-  const platform = choosePlatform(chaos, version)
+  const platform = pickRandomPlatform(chaos, version)
   const edition = random.pick(version.editions)
   const how = random.pick(['flip a bit', 'cut', 'empty', 'delete'] as const)
   const digest = edition.content.archives.get(platform)?.digest ?? ''
   chaos.log(`damage the blob of ${version.name} ${platform}: ${how}${mirror.running ? '' : ' (mirror down)'}`)
-  const file = blobFile(mirror.dataDir, digest)
+  const file = getBlobPath(mirror.dataDir, digest)
   if (!(await exists(file))) return
   cacheModel.loseBlob(digest)
   chaos.damagedDigests.add(digest)
@@ -37,10 +37,10 @@ async function damageBlob(chaos: Chaos, version: TrueVersion): Promise<void> {
   else await damageFile(file, how)
 }
 
-async function damageRecord(chaos: Chaos, version: TrueVersion): Promise<void> {
+async function damageRecord(chaos: ChaosRun, version: OriginVersionModel): Promise<void> {
   const { random, mirror, cacheModel } = chaos
   const record = random.pick(['release', 'pin', 'archive'] as const)
-  const platform = choosePlatform(chaos, version)
+  const platform = pickRandomPlatform(chaos, version)
   const how = random.pick(['cut', 'empty', 'delete'] as const)
   chaos.log(`damage the record of ${version.name}: ${record} ${record === 'archive' ? platform : ''}: ${how}`)
   const name = record === 'archive' ? join('archives', platform) : record
@@ -50,7 +50,7 @@ async function damageRecord(chaos: Chaos, version: TrueVersion): Promise<void> {
   await damageFile(file, how)
 }
 
-async function damageTrust(chaos: Chaos, version: TrueVersion): Promise<void> {
+async function damageTrust(chaos: ChaosRun, version: OriginVersionModel): Promise<void> {
   const { mirror, cacheModel } = chaos
   chaos.log(`damage the record of trust in ${version.provider.name}`)
   const file = join(providerDirectory(mirror.dataDir, version), 'trust.json')
@@ -60,7 +60,7 @@ async function damageTrust(chaos: Chaos, version: TrueVersion): Promise<void> {
 }
 
 /** Damages the data that is safe to lose: version lists and discovery documents. */
-async function loseLists(chaos: Chaos): Promise<void> {
+async function loseLists(chaos: ChaosRun): Promise<void> {
   const { mirror, random } = chaos
   chaos.log('damage all lists')
   chaos.cacheModel.loseList()
@@ -95,7 +95,7 @@ async function damageFile(file: string, how: 'cut' | 'empty' | 'delete'): Promis
   await truncate(file, how === 'empty' ? 0 : Math.floor((await readFile(file)).length / 2))
 }
 
-function providerDirectory(dataDir: string, { provider }: TrueVersion): string {
+function providerDirectory(dataDir: string, { provider }: OriginVersionModel): string {
   return join(dataDir, 'records', 'providers', provider.host, provider.namespace, provider.type)
 }
 

@@ -1,28 +1,33 @@
 import {
-  assertLink,
-  assertNotForeign,
-  isEmptyRecord,
-  isRecord,
-  parseObject,
-  readEntry,
+  assertArchiveLink,
+  assertHostIsServed,
+  isEmptyObject,
+  isPlainObject,
+  parseArchiveEntry,
+  parseJsonResponse,
   Violation,
 } from './answer-format.ts'
-import type { Answer } from './client.ts'
-import type { ContentJudge } from './content-judge.ts'
-import type { FailureJudge } from './failure-judge.ts'
-import type { Knowledge } from './knowledge.ts'
-import type { Circumstances } from './mirror-history.ts'
-import type { Question } from './question.ts'
-import type { Reasons } from './reasons.ts'
+import type { ChaosResponse } from './client.ts'
+import type { ServedDigestChecker } from './content-judge.ts'
+import type { ErrorResponseChecker } from './failure-judge.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import type { MirrorFaultConditions } from './mirror-history.ts'
+import type { ChaosRequest } from './question.ts'
+import type { AllowedResponseRules } from './reasons.ts'
 
 /** Compares index.json and VERSION.json with what the origin has published. */
-export class DocumentJudge {
-  readonly #allowed: Reasons
-  readonly #cacheModel: Knowledge
-  readonly #contents: ContentJudge
-  readonly #failures: FailureJudge
+export class MetadataResponseChecker {
+  readonly #allowed: AllowedResponseRules
+  readonly #cacheModel: ExpectedCacheModel
+  readonly #contents: ServedDigestChecker
+  readonly #failures: ErrorResponseChecker
 
-  constructor(parts: { reasons: Reasons; cacheModel: Knowledge; contents: ContentJudge; failures: FailureJudge }) {
+  constructor(parts: {
+    reasons: AllowedResponseRules
+    cacheModel: ExpectedCacheModel
+    contents: ServedDigestChecker
+    failures: ErrorResponseChecker
+  }) {
     this.#allowed = parts.reasons
     this.#cacheModel = parts.cacheModel
     this.#contents = parts.contents
@@ -33,13 +38,13 @@ export class DocumentJudge {
    * Checks an index.json, and records which list the mirror has.
    * @throws Violation
    */
-  checkIndex(request: Question, response: Answer, conditions: Circumstances): void {
+  checkIndex(request: ChaosRequest, response: ChaosResponse, conditions: MirrorFaultConditions): void {
     const { provider } = request
-    const { versions } = parseObject(response)
-    if (!isRecord(versions) || Object.values(versions).some((value) => !isEmptyRecord(value))) {
+    const { versions } = parseJsonResponse(response)
+    if (!isPlainObject(versions) || Object.values(versions).some((value) => !isEmptyObject(value))) {
       throw new Violation('index.json is not { "versions": { VERSION: {} } }')
     }
-    assertNotForeign(request)
+    assertHostIsServed(request)
     this.#assertOutcome(request, response, conditions)
     const seen = this.#allowed.getListFetchSpans(request, response)
     for (const version of Object.keys(versions)) {
@@ -74,19 +79,21 @@ export class DocumentJudge {
    * Checks a VERSION.json, and records what the mirror knows of the release.
    * @throws Violation
    */
-  checkVersion(request: Question, response: Answer, conditions: Circumstances): void {
+  checkVersion(request: ChaosRequest, response: ChaosResponse, conditions: MirrorFaultConditions): void {
     const { version } = request
-    const { archives } = parseObject(response)
-    if (!isRecord(archives)) throw new Violation('VERSION.json is not { "archives": { … } }')
+    const { archives } = parseJsonResponse(response)
+    if (!isPlainObject(archives)) throw new Violation('VERSION.json is not { "archives": { … } }')
     if (Object.keys(archives).length === 0) {
       this.#failures.assertMayBeAbsent(request, response, conditions)
       return
     }
-    assertNotForeign(request)
+    assertHostIsServed(request)
     this.#assertOutcome(request, response, conditions)
-    const hashes = new Map(Object.entries(archives).map(([platform, entry]) => [platform, readEntry(platform, entry)]))
+    const hashes = new Map(
+      Object.entries(archives).map(([platform, entry]) => [platform, parseArchiveEntry(platform, entry)]),
+    )
     if (version === undefined) throw new Violation('archives of something that is no version')
-    for (const [platform, { url }] of hashes) assertLink(url, version, platform)
+    for (const [platform, { url }] of hashes) assertArchiveLink(url, version, platform)
     const content = this.#contents.find(version, hashes, { span: response.span, asArchive: false })
     for (const [platform, { h1 }] of hashes) {
       const published = content.archives.get(platform)?.h1
@@ -111,7 +118,7 @@ export class DocumentJudge {
   }
 
   /** A stale response must have a cause. */
-  #assertOutcome(request: Question, { headers, span }: Answer, conditions: Circumstances): void {
+  #assertOutcome(request: ChaosRequest, { headers, span }: ChaosResponse, conditions: MirrorFaultConditions): void {
     const outcome = String(headers['terramirror-cache'])
     if (!['hit', 'miss', 'coalesced', 'stale', 'negative'].includes(outcome)) throw new Violation(`outcome ${outcome}`)
     if (outcome !== 'stale' || conditions.disturbed || this.#allowed.mayBeStale(request, span)) return

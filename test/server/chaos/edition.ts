@@ -1,43 +1,54 @@
 import { createCipheriv, createHash } from 'node:crypto'
-import { createOriginKey, type OriginKey } from '../../fixtures/origin/origin-key.ts'
-import { zipArchive } from '../../fixtures/origin/provider-archive.ts'
-import type { Publication } from '../../fixtures/origin/release.ts'
-import { readAll } from '../../fixtures/origin/reply.ts'
-import type { Content, TrueArchive, Verdict } from './truth.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import { createZipArchive } from '../../fixtures/origin/provider-archive.ts'
+import type { PublishProviderOptions } from '../../fixtures/origin/release.ts'
+import { readReplyBody } from '../../fixtures/origin/reply.ts'
+import type { ExpectedVerificationResult, OriginArchiveModel, ReleaseArchiveSet } from './truth.ts'
 
 /** How an edition is signed, rightly or wrongly. */
-export type Signing = 'good' | 'other key' | 'unsigned' | 'wrong key' | 'revoked key' | 'two digests' | 'one bad shasum'
+export type ReleaseSigningMode =
+  | 'good'
+  | 'other key'
+  | 'unsigned'
+  | 'wrong key'
+  | 'revoked key'
+  | 'two digests'
+  | 'one bad shasum'
 
-export type Size = 'small' | 'large' | 'no zip'
+export type ArchiveSizeClass = 'small' | 'large' | 'no zip'
 
 /** Further keys, besides that of the origin. */
-export type Signers = Readonly<Record<'other' | 'stranger' | 'revoked', OriginKey>>
+export type ExtraSigningKeys = Readonly<Record<'other' | 'stranger' | 'revoked', OriginSigningKey>>
 
 /** Providers of this host may be unsigned; the mirror is configured so. */
-export const LENIENT_HOST = 'cdn.example.test'
+export const UNSIGNED_ALLOWED_HOST = 'cdn.example.test'
 
-export async function createSigners(): Promise<Signers> {
+export async function createExtraSigningKeys(): Promise<ExtraSigningKeys> {
   const [other, stranger, revoked] = await Promise.all([
-    createOriginKey(),
-    createOriginKey(),
-    createOriginKey({ revoked: true }),
+    createOriginSigningKey(),
+    createOriginSigningKey(),
+    createOriginSigningKey({ revoked: true }),
   ])
   return { other, stranger, revoked }
 }
 
 /** Archives for all these platforms, whose bytes follow from the seed and the name. */
-export async function createContent(
+export async function createReleaseContent(
   name: string,
-  { seed, platforms, size }: { seed: number; platforms: readonly string[]; size: Size },
-): Promise<Content> {
-  const archives = new Map<string, TrueArchive>()
+  { seed, platforms, size }: { seed: number; platforms: readonly string[]; size: ArchiveSizeClass },
+): Promise<ReleaseArchiveSet> {
+  const archives = new Map<string, OriginArchiveModel>()
   for (const platform of platforms)
     archives.set(platform, await createArchive(`seed ${seed}: ${name} ${platform}`, size))
   return { name, archives }
 }
 
 /** The signing options of a publication. `bad` lists the platforms whose metadata contradicts SHA256SUMS. */
-export function signedBy(signers: Signers, signing: Signing, bad: readonly string[]): Partial<Publication> {
+export function toSigningOptions(
+  signers: ExtraSigningKeys,
+  signing: ReleaseSigningMode,
+  bad: readonly string[],
+): Partial<PublishProviderOptions> {
   switch (signing) {
     case 'good':
       return {}
@@ -59,24 +70,24 @@ export function signedBy(signers: Signers, signing: Signing, bad: readonly strin
 }
 
 /** True if the signature is one that must be accepted. */
-export function isSigned(signing: Signing): boolean {
+export function hasValidSignature(signing: ReleaseSigningMode): boolean {
   return signing === 'good' || signing === 'other key' || signing === 'one bad shasum'
 }
 
-export function verdictOf(signing: Signing, host: string): Verdict {
-  if (isSigned(signing)) return 'accepted'
-  return signing === 'unsigned' && host === LENIENT_HOST ? 'unsigned' : 'refused'
+export function getExpectedVerification(signing: ReleaseSigningMode, host: string): ExpectedVerificationResult {
+  if (hasValidSignature(signing)) return 'accepted'
+  return signing === 'unsigned' && host === UNSIGNED_ALLOWED_HOST ? 'unsigned' : 'refused'
 }
 
-async function createArchive(identity: string, size: Size): Promise<TrueArchive> {
+async function createArchive(identity: string, size: ArchiveSizeClass): Promise<OriginArchiveModel> {
   const program = Buffer.from(`#!/bin/sh\n# ${identity}\nexit 1\n`)
   if (size === 'no zip') return { bytes: program, digest: sha256(program), h1: undefined }
   const {
     body,
     sha256: digest,
     h1,
-  } = await zipArchive(size === 'small' ? { program } : { program, data: noise(identity) })
-  return { bytes: await readAll(body), digest, h1 }
+  } = await createZipArchive(size === 'small' ? { program } : { program, data: noise(identity) })
+  return { bytes: await readReplyBody(body), digest, h1 }
 }
 
 /** 100 kB to 1.1 MB that do not compress. */

@@ -1,17 +1,17 @@
-import { parseObject, Violation } from './answer-format.ts'
-import type { Answer } from './client.ts'
-import type { Knowledge } from './knowledge.ts'
-import type { Circumstances } from './mirror-history.ts'
-import type { Question } from './question.ts'
-import type { Reasons } from './reasons.ts'
-import type { Span } from './timeline.ts'
+import { parseJsonResponse, Violation } from './answer-format.ts'
+import type { ChaosResponse } from './client.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import type { MirrorFaultConditions } from './mirror-history.ts'
+import type { ChaosRequest } from './question.ts'
+import type { AllowedResponseRules } from './reasons.ts'
+import type { TimeSpan } from './timeline.ts'
 
 /** Checks that each error response has a cause, and that "not found" comes only from the origin. */
-export class FailureJudge {
-  readonly #allowed: Reasons
-  readonly #cacheModel: Knowledge
+export class ErrorResponseChecker {
+  readonly #allowed: AllowedResponseRules
+  readonly #cacheModel: ExpectedCacheModel
 
-  constructor(reasons: Reasons, cacheModel: Knowledge) {
+  constructor(reasons: AllowedResponseRules, cacheModel: ExpectedCacheModel) {
     this.#allowed = reasons
     this.#cacheModel = cacheModel
   }
@@ -20,22 +20,22 @@ export class FailureJudge {
    * Checks an error status, and its body unless the request was HEAD.
    * @throws Violation
    */
-  check(request: Question, response: Answer, conditions: Circumstances & { head: boolean }): void {
+  check(request: ChaosRequest, response: ChaosResponse, conditions: MirrorFaultConditions & { head: boolean }): void {
     if (!conditions.head) this.#checkBody(response)
     this.#checkStatus(request, response, conditions)
   }
 
   /** @throws Violation if the origin cannot have reported the item as missing */
-  assertMayBeAbsent(request: Question, { span }: Answer, conditions: Circumstances): void {
+  assertMayBeAbsent(request: ChaosRequest, { span }: ChaosResponse, conditions: MirrorFaultConditions): void {
     if (request.foreign || (request.route !== 'index' && request.version === undefined)) return
     this.#assertNotCached(request, span)
     if (conditions.sealed || conditions.disturbed || this.#allowed.mayBeAbsent(request, span)) return
     throw new Violation('told as absent, and the origin never said so')
   }
 
-  #checkBody(response: Answer): void {
+  #checkBody(response: ChaosResponse): void {
     const { status, headers } = response
-    const { error, code, request_id: requestId, upstream_url: upstreamUrl = '' } = parseObject(response)
+    const { error, code, request_id: requestId, upstream_url: upstreamUrl = '' } = parseJsonResponse(response)
     if (
       typeof error !== 'string' ||
       error === '' ||
@@ -48,7 +48,7 @@ export class FailureJudge {
     if (/[?#@]/.test(String(upstreamUrl))) throw new Violation(`upstream_url is ${upstreamUrl}`)
   }
 
-  #checkStatus(request: Question, response: Answer, conditions: Circumstances): void {
+  #checkStatus(request: ChaosRequest, response: ChaosResponse, conditions: MirrorFaultConditions): void {
     const { status, headers, span } = response
     if (status === 503 && !/^[123]$/.test(headers['retry-after'] ?? '')) {
       throw new Violation(`Retry-After is ${headers['retry-after']}`)
@@ -71,7 +71,7 @@ export class FailureJudge {
   }
 
   /** Once a client has received an item, requests for it must not fail. */
-  #assertNotCached({ route, provider, version, platform }: Question, { from }: Span): void {
+  #assertNotCached({ route, provider, version, platform }: ChaosRequest, { from }: TimeSpan): void {
     const cached = [...provider.versions.values()].filter((each) => this.#cacheModel.recorded(each, from).size > 0)
     if (route === 'index' && cached.length > 0) throw new Violation(`${cached[0]?.version} is cached`)
     if (version === undefined) return

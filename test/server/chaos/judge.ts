@@ -1,17 +1,17 @@
 import { Violation } from './answer-format.ts'
-import { ArchiveJudge } from './archive-judge.ts'
-import type { ChaosMirror } from './chaos-mirror.ts'
-import type { Answer } from './client.ts'
-import { ContentJudge } from './content-judge.ts'
-import { DocumentJudge } from './document-judge.ts'
-import { FailureJudge } from './failure-judge.ts'
-import type { Knowledge } from './knowledge.ts'
-import type { MachineWatch } from './machine-watch.ts'
-import type { Circumstances } from './mirror-history.ts'
-import type { Question } from './question.ts'
-import { Reasons } from './reasons.ts'
-import type { Span } from './timeline.ts'
-import type { World } from './world.ts'
+import { ArchiveResponseChecker } from './archive-judge.ts'
+import type { ChaosMirrorProcess } from './chaos-mirror.ts'
+import type { ChaosResponse } from './client.ts'
+import { ServedDigestChecker } from './content-judge.ts'
+import { MetadataResponseChecker } from './document-judge.ts'
+import { ErrorResponseChecker } from './failure-judge.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import type { CpuContentionMonitor } from './machine-watch.ts'
+import type { MirrorFaultConditions } from './mirror-history.ts'
+import type { ChaosRequest } from './question.ts'
+import { AllowedResponseRules } from './reasons.ts'
+import type { TimeSpan } from './timeline.ts'
+import type { ChaosOriginModel } from './world.ts'
 
 /** The mirror must send metadata within 8 s. The rest is for the round trip. */
 const MAX_METADATA_MS = 10_000
@@ -21,28 +21,32 @@ const MAX_METADATA_MS = 10_000
  * knows only the origin's history and earlier responses. If design or timing permits several responses, it accepts
  * exactly those.
  */
-export class Judge {
-  readonly #mirror: ChaosMirror
-  readonly #machine: MachineWatch
-  readonly #archives: ArchiveJudge
-  readonly #metadata: DocumentJudge
-  readonly #failures: FailureJudge
+export class ChaosResponseChecker {
+  readonly #mirror: ChaosMirrorProcess
+  readonly #machine: CpuContentionMonitor
+  readonly #archives: ArchiveResponseChecker
+  readonly #metadata: MetadataResponseChecker
+  readonly #failures: ErrorResponseChecker
 
-  constructor({ world, cacheModel, mirror }: { world: World; cacheModel: Knowledge; mirror: ChaosMirror }) {
-    const reasons = new Reasons(world, cacheModel)
-    const contents = new ContentJudge(cacheModel)
+  constructor({
+    world,
+    cacheModel,
+    mirror,
+  }: { world: ChaosOriginModel; cacheModel: ExpectedCacheModel; mirror: ChaosMirrorProcess }) {
+    const reasons = new AllowedResponseRules(world, cacheModel)
+    const contents = new ServedDigestChecker(cacheModel)
     this.#mirror = mirror
     this.#machine = world.machine
-    this.#failures = new FailureJudge(reasons, cacheModel)
-    this.#archives = new ArchiveJudge(contents, cacheModel)
-    this.#metadata = new DocumentJudge({ reasons, cacheModel, contents, failures: this.#failures })
+    this.#failures = new ErrorResponseChecker(reasons, cacheModel)
+    this.#archives = new ArchiveResponseChecker(contents, cacheModel)
+    this.#metadata = new MetadataResponseChecker({ reasons, cacheModel, contents, failures: this.#failures })
   }
 
   /**
    * Checks a response, and updates the cache model from it.
    * @throws Violation
    */
-  check(request: Question, response: Answer, head = false): void {
+  check(request: ChaosRequest, response: ChaosResponse, head = false): void {
     const { route } = request
     const { status, span } = response
     const conditions = this.#mirror.getConditions(span)
@@ -63,14 +67,14 @@ export class Judge {
     else this.#archives.checkComplete(request, response, conditions.life)
   }
 
-  #assertInTime(span: Span): void {
+  #assertInTime(span: TimeSpan): void {
     const tookMs = span.to - span.from
     if (tookMs > MAX_METADATA_MS + this.#machine.busyMs(span)) throw new Violation(`it took ${Math.round(tookMs)} ms`)
   }
 }
 
 /** @throws Violation if nothing explains why a connection broke */
-function assertMayBreak({ route }: Question, { trouble }: Answer, conditions: Circumstances): void {
+function assertMayBreak({ route }: ChaosRequest, { trouble }: ChaosResponse, conditions: MirrorFaultConditions): void {
   if (conditions.disturbed || (route === 'archive' && conditions.unreadable)) return
   throw new Violation(`the connection broke: ${trouble}`)
 }

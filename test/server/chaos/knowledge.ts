@@ -1,11 +1,17 @@
-import type { Period } from './timeline.ts'
-import { without } from './timeline.ts'
-import type { Content, Edition, TrueArchive, TrueProvider, TrueVersion } from './truth.ts'
+import type { FuzzyTimePeriod } from './timeline.ts'
+import { subtractPeriodsFromSpans } from './timeline.ts'
+import type {
+  OriginArchiveModel,
+  OriginProviderModel,
+  OriginVersionModel,
+  PublishedReleaseEdition,
+  ReleaseArchiveSet,
+} from './truth.ts'
 
 /** An archive that a client has received: from then on it must be there. */
 interface CachedArchive {
-  readonly content: Content
-  readonly archive: TrueArchive
+  readonly content: ReleaseArchiveSet
+  readonly archive: OriginArchiveModel
   /** When the client had it. */
   readonly since: number
   /** Its blob was damaged, and no client has received it since. */
@@ -18,7 +24,7 @@ interface KnownVersion {
   /** A client has requested one of its archives: the mirror may have cached some, and frozen the release. */
   requested: boolean
   readonly archives: Map<string, CachedArchive>
-  pinned: Content | undefined
+  pinned: ReleaseArchiveSet | undefined
   pinnedSince: number
   pinLostIn: number | undefined
   releaseLostIn: number | undefined
@@ -28,21 +34,21 @@ interface KnownVersion {
  * What the responses so far prove to be cached, minus what was damaged on disk. A running mirror may still serve a
  * damaged record from memory, but loses it at the next start.
  */
-export class Knowledge {
-  readonly #versions = new Map<TrueVersion, KnownVersion>()
-  readonly #trusted = new Map<string, Period[]>()
+export class ExpectedCacheModel {
+  readonly #versions = new Map<OriginVersionModel, KnownVersion>()
+  readonly #trusted = new Map<string, FuzzyTimePeriod[]>()
   readonly #trustLostIn = new Map<string, number>()
   readonly #lists = new Map<string, number>()
 
   /** A client is about to request an archive. */
-  recordRequested(version: TrueVersion): void {
+  recordRequested(version: OriginVersionModel): void {
     this.#of(version).requested = true
   }
 
   /** A client has received an archive, or a part of it, of that content from the mirror in its `life`. */
   recordReceived(
-    version: TrueVersion,
-    { platform, content, life }: { platform: string; content: Content; life: number },
+    version: OriginVersionModel,
+    { platform, content, life }: { platform: string; content: ReleaseArchiveSet; life: number },
   ) {
     const known = this.#of(version)
     const archive = content.archives.get(platform)
@@ -62,7 +68,7 @@ export class Knowledge {
   }
 
   /** A response showed a signed release, and the mirror was able to record it. */
-  recordSigned(provider: TrueProvider, life: number): void {
+  recordSigned(provider: OriginProviderModel, life: number): void {
     const lostIn = this.#trustLostIn.get(provider.name)
     if (this.#isTrusted(provider) || (lostIn !== undefined && life <= lostIn)) return
     const now = performance.now()
@@ -71,34 +77,34 @@ export class Knowledge {
   }
 
   /** A response showed the release again, from the origin or from its record. */
-  recordReleaseServed(version: TrueVersion, life: number): void {
+  recordReleaseServed(version: OriginVersionModel, life: number): void {
     const known = this.#of(version)
     if (known.releaseLostIn !== undefined && life > known.releaseLostIn) known.releaseLostIn = undefined
   }
 
   /** A provider's version list was fetched after that time and served, and the mirror was able to store it. */
-  recordListServed({ name }: TrueProvider, time: number): void {
+  recordListServed({ name }: OriginProviderModel, time: number): void {
     this.#lists.set(name, time)
   }
 
   /** The list that the mirror can serve stale is not older than this; Infinity if it need not have one. */
-  listedSince({ name }: TrueProvider): number {
+  listedSince({ name }: OriginProviderModel): number {
     return this.#lists.get(name) ?? Number.POSITIVE_INFINITY
   }
 
   /** The list of one provider may be gone, or of all. */
-  loseList(provider?: TrueProvider): void {
+  loseList(provider?: OriginProviderModel): void {
     if (provider === undefined) this.#lists.clear()
     else this.#lists.delete(provider.name)
   }
 
   /** True if an archive of the version was ever requested. */
-  wasRequested(version: TrueVersion): boolean {
+  wasRequested(version: OriginVersionModel): boolean {
     return this.#versions.get(version)?.requested === true
   }
 
   /** The content to which the version was frozen before that time, if a response proved it and no damage undid it. */
-  getFrozenContent(version: TrueVersion, before = Number.POSITIVE_INFINITY): Content | undefined {
+  getFrozenContent(version: OriginVersionModel, before = Number.POSITIVE_INFINITY): ReleaseArchiveSet | undefined {
     const known = this.#versions.get(version)
     if (known === undefined || known.pinnedSince >= before) return undefined
     const proven = [...known.archives.values()].some(({ recordLostIn }) => recordLostIn === undefined)
@@ -106,7 +112,7 @@ export class Knowledge {
   }
 
   /** The platforms that the mirror must list for requests after `before`. */
-  recorded(version: TrueVersion, before: number): Map<string, TrueArchive> {
+  recorded(version: OriginVersionModel, before: number): Map<string, OriginArchiveModel> {
     const archives = [...(this.#versions.get(version)?.archives ?? [])]
     return new Map(
       archives.flatMap(([platform, { archive, since, recordLostIn }]) =>
@@ -116,21 +122,21 @@ export class Knowledge {
   }
 
   /** The archive that the mirror must serve for requests after `before`, whatever the origin does. */
-  cached(version: TrueVersion, platform: string, before: number): TrueArchive | undefined {
+  cached(version: OriginVersionModel, platform: string, before: number): OriginArchiveModel | undefined {
     const found = this.#versions.get(version)?.archives.get(platform)
     if (found === undefined || found.since >= before) return undefined
     return !found.blobLost && found.recordLostIn === undefined ? found.archive : undefined
   }
 
   /** True if the release record may be lost, so that its VERSION.json depends on the origin. */
-  mayLackRelease(version: TrueVersion): boolean {
+  mayLackRelease(version: OriginVersionModel): boolean {
     const known = this.#versions.get(version)
     return known === undefined || known.archives.size === 0 || known.releaseLostIn !== undefined
   }
 
   /** True if the unsigned edition may have been accepted by `time`, because the mirror trusted no key yet. */
-  mayAcceptUnsigned({ provider }: TrueVersion, { period }: Edition, time: number): boolean {
-    return without([{ from: period.from, to: time }], this.#trustedPeriods(provider)).length > 0
+  mayAcceptUnsigned({ provider }: OriginVersionModel, { period }: PublishedReleaseEdition, time: number): boolean {
+    return subtractPeriodsFromSpans([{ from: period.from, to: time }], this.#trustedPeriods(provider)).length > 0
   }
 
   /** The blob of that digest was damaged. */
@@ -141,7 +147,11 @@ export class Knowledge {
   }
 
   /** A record was damaged in that life of the mirror, or between it and the next. */
-  loseRecord(version: TrueVersion, record: 'release' | 'pin' | { readonly archive: string }, life: number): void {
+  loseRecord(
+    version: OriginVersionModel,
+    record: 'release' | 'pin' | { readonly archive: string },
+    life: number,
+  ): void {
     const known = this.#of(version)
     if (record === 'release') known.releaseLostIn = life
     else if (record === 'pin') known.pinLostIn = life
@@ -152,7 +162,7 @@ export class Knowledge {
   }
 
   /** The record that a provider was signed was damaged. */
-  loseTrust(provider: TrueProvider, life: number): void {
+  loseTrust(provider: OriginProviderModel, life: number): void {
     const last = this.#trustedPeriods(provider).at(-1)
     const now = performance.now()
     if (last?.to === Number.POSITIVE_INFINITY) Object.assign(last, { certainTo: now, to: now })
@@ -160,23 +170,23 @@ export class Knowledge {
   }
 
   /** All cached archives, for damage and final checks. */
-  *all(): Generator<{ version: TrueVersion; platform: string; archive: TrueArchive }> {
+  *all(): Generator<{ version: OriginVersionModel; platform: string; archive: OriginArchiveModel }> {
     for (const [version, { archives }] of this.#versions) {
       for (const [platform, { archive }] of archives) yield { version, platform, archive }
     }
   }
 
-  #isTrusted(provider: TrueProvider): boolean {
+  #isTrusted(provider: OriginProviderModel): boolean {
     return this.#trustedPeriods(provider).at(-1)?.to === Number.POSITIVE_INFINITY
   }
 
-  #trustedPeriods({ name }: TrueProvider): Period[] {
+  #trustedPeriods({ name }: OriginProviderModel): FuzzyTimePeriod[] {
     const periods = this.#trusted.get(name) ?? []
     this.#trusted.set(name, periods)
     return periods
   }
 
-  #of(version: TrueVersion): KnownVersion {
+  #of(version: OriginVersionModel): KnownVersion {
     const found = this.#versions.get(version)
     if (found !== undefined) return found
     const known: KnownVersion = {

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import type { Chaos } from './chaos.ts'
+import type { ChaosRun } from './chaos.ts'
 
-export interface Rest {
+export interface IdleResourceSample {
   readonly step: number
   readonly life: number
   readonly heapMB: number
@@ -21,7 +21,10 @@ const MAX_RSS_MB = 450
 const MAX_HEAP_GROWTH_MB = 40
 
 /** Fails unless an idle mirror releases all its resources. No request may be pending. */
-export async function assertAtRest(chaos: Chaos, earlier: readonly Rest[]): Promise<Rest> {
+export async function assertNoLeaksWhenIdle(
+  chaos: ChaosRun,
+  earlier: readonly IdleResourceSample[],
+): Promise<IdleResourceSample> {
   const { mirror, world } = chaos
   mirror.closeClient()
   await until(chaos, 'the origin is not left alone', async () => world.origin.inFlight === 0)
@@ -44,7 +47,7 @@ export async function assertAtRest(chaos: Chaos, earlier: readonly Rest[]): Prom
   // Immediates and background release checks need a short time to finish.
   await until(chaos, 'timers keep the mirror alive', async () => countTimers((await mirror.usage()).resources) <= 2)
   const { heapBytes, externalBytes, rssBytes } = await mirror.usage()
-  const sample: Rest = {
+  const sample: IdleResourceSample = {
     step: chaos.step,
     life: mirror.life,
     heapMB: toMB(heapBytes),
@@ -65,7 +68,7 @@ export async function assertAtRest(chaos: Chaos, earlier: readonly Rest[]): Prom
 }
 
 /** Fails if a stopped mirror has left temporary files, its lock, or a blob with the wrong digest. */
-export async function assertSoundFolder(chaos: Chaos): Promise<void> {
+export async function assertDataDirectoryIntact(chaos: ChaosRun): Promise<void> {
   const { dataDir } = chaos.mirror
   const unfinished = await filesBelow(dataDir, 'tmp')
   if (unfinished.length > 0) chaos.fail(`after an orderly stop, tmp/ contains ${unfinished}`)
@@ -79,7 +82,7 @@ export async function assertSoundFolder(chaos: Chaos): Promise<void> {
   }
 }
 
-async function until(chaos: Chaos, complaint: string, condition: () => Promise<boolean>): Promise<void> {
+async function until(chaos: ChaosRun, complaint: string, condition: () => Promise<boolean>): Promise<void> {
   const end = performance.now() + IDLE_TIMEOUT_MS
   while (!(await condition())) {
     if (performance.now() > end || chaos.violation !== undefined) {
@@ -91,13 +94,13 @@ async function until(chaos: Chaos, complaint: string, condition: () => Promise<b
 }
 
 /** The number of downloads and origin requests in flight, according to the mirror's metrics. */
-async function countRunning({ mirror }: Chaos): Promise<number> {
+async function countRunning({ mirror }: ChaosRun): Promise<number> {
   const text = (await mirror.request('/metrics')).body.toString()
   const gauges = text.matchAll(/^terramirror_(?:downloads|upstream_requests)_in_flight(?:\{.*\})? (\S+)$/gm)
   return [...gauges].reduce((sum, [, value]) => sum + Math.abs(Number(value)), 0)
 }
 
-async function countSockets({ mirror }: Chaos): Promise<number> {
+async function countSockets({ mirror }: ChaosRun): Promise<number> {
   return (await mirror.openFiles()).filter((file) => file.startsWith('socket:')).length
 }
 

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import type { Span } from './timeline.ts'
+import type { TimeSpan } from './timeline.ts'
 
 const EVERY_MS = 500
 /** A process that waited this long since the last sample may have missed the mirror's shortest timeouts (1.5 s). */
@@ -11,7 +11,7 @@ const JOIN_MS = 1_000
  * Detects when the mirror and its origin are starved of CPU, from Linux's run queue wait times. Late responses are
  * tolerated during those spans. If the numbers are unavailable, none are tolerated.
  */
-export class MachineWatch implements Disposable {
+export class CpuContentionMonitor implements Disposable {
   /** Their names in `/proc`. */
   #processes: readonly string[] = ['self']
   readonly #timer: NodeJS.Timeout
@@ -32,14 +32,14 @@ export class MachineWatch implements Disposable {
   }
 
   /** When it was busy, up to this moment. */
-  busySpans(): readonly Span[] {
+  busySpans(): readonly TimeSpan[] {
     this.#sample()
     return this.#spans
   }
 
   /** For how long of a span it was busy, in ms. */
-  busyMs(span: Span): number {
-    const shared = ({ from, to }: Span): number => Math.max(0, Math.min(to, span.to) - Math.max(from, span.from))
+  busyMs(span: TimeSpan): number {
+    const shared = ({ from, to }: TimeSpan): number => Math.max(0, Math.min(to, span.to) - Math.max(from, span.from))
     return this.busySpans().reduce((sum, stretch) => sum + shared(stretch), 0)
   }
 
@@ -60,7 +60,7 @@ export class MachineWatch implements Disposable {
     this.#waitMs = 0
   }
 
-  #recordBusy({ from, to }: Span): void {
+  #recordBusy({ from, to }: TimeSpan): void {
     const last = this.#spans.at(-1)
     if (last !== undefined && from - last.to < JOIN_MS) last.to = to
     else this.#spans.push({ from, to })

@@ -10,14 +10,14 @@ import { type DiskFault, installDiskFaults, setDiskFault } from './disk-fault.ts
  * alive, so it exits. It also exits when its parent is gone, but ignores Ctrl+C, which reaches both.
  */
 
-export type Order =
+export type MirrorProcessCommand =
   | { readonly order: 'clock'; readonly aheadMs: number }
   | { readonly order: 'disk'; readonly fault: DiskFault }
   | { readonly order: 'usage' }
   | { readonly order: 'stop'; readonly graceMs: number }
 
 /** How much the process uses, after a garbage collection. */
-export interface Usage {
+export interface ProcessResourceUsage {
   readonly heapBytes: number
   readonly externalBytes: number
   readonly rssBytes: number
@@ -40,7 +40,7 @@ const server = await startServer({
   log: createLog(config.log, process.stderr),
   now: () => Date.now() + aheadMs,
 })
-process.on('message', (message: { id: number } & Order) => {
+process.on('message', (message: { id: number } & MirrorProcessCommand) => {
   void execute(message).then((result) => {
     process.send?.({ id: message.id, result })
     if (message.order === 'stop') process.disconnect()
@@ -48,7 +48,7 @@ process.on('message', (message: { id: number } & Order) => {
 })
 process.send?.({ url: server.url, caFile: server.caFile })
 
-async function execute(message: Order): Promise<unknown> {
+async function execute(message: MirrorProcessCommand): Promise<unknown> {
   switch (message.order) {
     case 'clock':
       aheadMs = message.aheadMs
@@ -64,7 +64,7 @@ async function execute(message: Order): Promise<unknown> {
   }
 }
 
-function usage(): Usage {
+function usage(): ProcessResourceUsage {
   globalThis.gc?.()
   const { heapUsed, external, rss } = process.memoryUsage()
   return {

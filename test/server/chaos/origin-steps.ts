@@ -1,28 +1,28 @@
-import type { RequestKind } from '../../fixtures/origin/origin-request.ts'
-import type { Chaos } from './chaos.ts'
+import type { OriginRequestKind } from '../../fixtures/origin/origin-request.ts'
+import type { ChaosRun } from './chaos.ts'
 import {
-  chooseFrom,
-  chooseProvider,
-  choosePublished,
-  chooseSigning,
-  chooseSize,
-  nextVersion,
-  PLATFORMS,
-  somePlatforms,
+  CHAOS_PLATFORMS,
+  createNextVersion,
+  pickArchiveSize,
+  pickPlatformSubset,
+  pickProviderToPublish,
+  pickPublishedProvider,
+  pickRequestForProvider,
+  pickSigningMode,
 } from './choices.ts'
-import { LENIENT_HOST } from './edition.ts'
-import { advance } from './mirror-steps.ts'
-import type { Question } from './question.ts'
-import type { Step } from './step.ts'
-import { pickRecipe, type Recipe, type Scope } from './trouble.ts'
-import { TrueProvider, TrueVersion } from './truth.ts'
+import { UNSIGNED_ALLOWED_HOST } from './edition.ts'
+import { shiftMirrorClock } from './mirror-steps.ts'
+import type { ChaosRequest } from './question.ts'
+import type { ChaosStep } from './step.ts'
+import { type OriginFaultRecipe, type OriginRequestScope, pickFaultRecipe } from './trouble.ts'
+import { OriginProviderModel, OriginVersionModel } from './truth.ts'
 
 const MAX_FAULTS = 4
 /** Longer than a version list stays fresh. */
 const OLD_MS = 360_000
 
 /** What happens at the origin. */
-export const ORIGIN_STEPS: Readonly<Record<string, Step>> = {
+export const ORIGIN_CHAOS_STEPS: Readonly<Record<string, ChaosStep>> = {
   publish: { weight: 60, run: publish },
   'publish other bytes': { weight: 22, run: publishOtherBytes },
   'sign again': { weight: 8, run: signAgain },
@@ -40,47 +40,47 @@ export const ORIGIN_STEPS: Readonly<Record<string, Step>> = {
   'origin starts': { weight: 25, storm: true, run: startOrigin },
 }
 
-async function publish(chaos: Chaos): Promise<void> {
-  const provider = chooseProvider(chaos)
-  const version = nextVersion(chaos, provider)
-  const signing = chooseSigning(chaos, provider)
-  const platforms = somePlatforms(chaos)
+async function publish(chaos: ChaosRun): Promise<void> {
+  const provider = pickProviderToPublish(chaos)
+  const version = createNextVersion(chaos, provider)
+  const signing = pickSigningMode(chaos, provider)
+  const platforms = pickPlatformSubset(chaos)
   chaos.log(`publish ${version.name} for ${platforms} (${signing})`)
-  const content = await chaos.world.createContent(version, PLATFORMS, chooseSize(chaos, provider))
+  const content = await chaos.world.createContent(version, CHAOS_PLATFORMS, pickArchiveSize(chaos, provider))
   await chaos.world.publish(version, { content, platforms, signing })
 }
 
 /** Another generation: the same version, other bytes. */
-async function publishOtherBytes(chaos: Chaos): Promise<void> {
+async function publishOtherBytes(chaos: ChaosRun): Promise<void> {
   const version = chooseVersion(chaos)
   if (version === undefined) return
-  const signing = chooseSigning(chaos, version.provider)
-  const platforms = chaos.random.chance(0.7) ? (version.current?.platforms ?? []) : somePlatforms(chaos)
+  const signing = pickSigningMode(chaos, version.provider)
+  const platforms = chaos.random.chance(0.7) ? (version.current?.platforms ?? []) : pickPlatformSubset(chaos)
   chaos.log(`publish other bytes as ${version.name} for ${platforms} (${signing})`)
-  const content = await chaos.world.createContent(version, PLATFORMS, chooseSize(chaos, version.provider))
+  const content = await chaos.world.createContent(version, CHAOS_PLATFORMS, pickArchiveSize(chaos, version.provider))
   await chaos.world.publish(version, { content, platforms, signing })
 }
 
-async function signAgain(chaos: Chaos): Promise<void> {
+async function signAgain(chaos: ChaosRun): Promise<void> {
   const version = chooseVersion(chaos)
   const { current } = version ?? {}
   if (version === undefined || current === undefined) return
-  const signing = chooseSigning(chaos, version.provider)
+  const signing = pickSigningMode(chaos, version.provider)
   chaos.log(`sign ${version.name} again (${signing})`)
   await chaos.world.publish(version, { ...current, signing })
 }
 
-async function grow(chaos: Chaos): Promise<void> {
+async function grow(chaos: ChaosRun): Promise<void> {
   const version = chooseVersion(chaos)
   const { current } = version ?? {}
-  const more = PLATFORMS.filter((platform) => current?.platforms.includes(platform) === false)
+  const more = CHAOS_PLATFORMS.filter((platform) => current?.platforms.includes(platform) === false)
   if (version === undefined || current === undefined || more.length === 0) return
   const platforms = [...current.platforms, chaos.random.pick(more)]
   chaos.log(`grow ${version.name} to ${platforms}`)
   await chaos.world.publish(version, { content: current.content, platforms, signing: signingOf(current.signed) })
 }
 
-async function shrink(chaos: Chaos): Promise<void> {
+async function shrink(chaos: ChaosRun): Promise<void> {
   const version = chooseVersion(chaos)
   const { current } = version ?? {}
   if (version === undefined || current === undefined || current.platforms.length < 2) return
@@ -89,21 +89,21 @@ async function shrink(chaos: Chaos): Promise<void> {
   await chaos.world.publish(version, { content: current.content, platforms, signing: signingOf(current.signed) })
 }
 
-async function withdraw(chaos: Chaos): Promise<void> {
+async function withdraw(chaos: ChaosRun): Promise<void> {
   const version = chooseVersion(chaos)
   if (version === undefined) return
   chaos.log(`withdraw ${version.name}`)
   await chaos.world.withdraw(version)
 }
 
-async function withdrawProvider(chaos: Chaos): Promise<void> {
-  const provider = choosePublished(chaos)
+async function withdrawProvider(chaos: ChaosRun): Promise<void> {
+  const provider = pickPublishedProvider(chaos)
   chaos.log(`withdraw ${provider.name}`)
   await chaos.world.withdrawProvider(provider)
 }
 
 /** Republishes a withdrawn version unchanged. */
-async function publishAgain(chaos: Chaos): Promise<void> {
+async function publishAgain(chaos: ChaosRun): Promise<void> {
   const withdrawn = chaos.world.providers.flatMap(({ versions }) =>
     [...versions.values()].filter((version) => version.current === undefined && version.editions.length > 0),
   )
@@ -115,51 +115,53 @@ async function publishAgain(chaos: Chaos): Promise<void> {
   await chaos.world.publish(version, { ...last, signing: signingOf(last.signed) })
 }
 
-async function addFault(chaos: Chaos, which: (recipe: Recipe) => boolean): Promise<void> {
+async function addFault(chaos: ChaosRun, which: (recipe: OriginFaultRecipe) => boolean): Promise<void> {
   const { world, random } = chaos
   if (world.faults.count >= MAX_FAULTS) await world.faults.clearOldest()
-  const recipe = pickRecipe(random, which)
+  const recipe = pickFaultRecipe(random, which)
   const scope = chooseScope(chaos, recipe)
   chaos.log(`fault: ${recipe.name} for ${JSON.stringify(scope)}`)
   await world.addFault(recipe, scope)
 }
 
-async function clearFault(chaos: Chaos): Promise<void> {
+async function clearFault(chaos: ChaosRun): Promise<void> {
   chaos.log('the oldest fault ends')
   await chaos.world.faults.clearOldest()
 }
 
-async function stopOrigin(chaos: Chaos): Promise<void> {
+async function stopOrigin(chaos: ChaosRun): Promise<void> {
   chaos.log('the origin stops')
   await chaos.world.faults.stopOrigin()
 }
 
 /** A provider's expired metadata must still be served while the origin is down. */
-async function outage(chaos: Chaos): Promise<void> {
+async function outage(chaos: ChaosRun): Promise<void> {
   const { random, world } = chaos
-  const provider = choosePublished(chaos)
-  const index: Question = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
-  await advance(chaos, OLD_MS)
+  const provider = pickPublishedProvider(chaos)
+  const index: ChaosRequest = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
+  await shiftMirrorClock(chaos, OLD_MS)
   await chaos.requestAndCheck(index)
-  const document = chooseFrom(chaos, 'document', provider)
+  const document = pickRequestForProvider(chaos, 'document', provider)
   await chaos.requestAndCheck(document)
-  await advance(chaos, OLD_MS)
+  await shiftMirrorClock(chaos, OLD_MS)
   await stopOrigin(chaos)
   await chaos.requestAndCheck(index)
-  await chaos.requestAndCheck(random.chance(0.5) ? document : chooseFrom(chaos, 'archive', provider))
+  await chaos.requestAndCheck(random.chance(0.5) ? document : pickRequestForProvider(chaos, 'archive', provider))
   chaos.log('the origin starts')
   await world.faults.startOrigin()
 }
 
 /** An expired "not found" must not be served while the origin is down. */
-async function outageAfterAbsence(chaos: Chaos): Promise<void> {
+async function outageAfterAbsence(chaos: ChaosRun): Promise<void> {
   const { random, step } = chaos
   // No other step requests these, so only the responses of this step can be cached.
-  const provider = random.chance(0.5) ? choosePublished(chaos) : new TrueProvider(`${LENIENT_HOST}/ghost/never${step}`)
-  const version = new TrueVersion(provider, `8.8.${step}`, `8.8.${step}`)
-  const request: Question = { route: 'document', provider, foreign: false, version, platform: undefined }
+  const provider = random.chance(0.5)
+    ? pickPublishedProvider(chaos)
+    : new OriginProviderModel(`${UNSIGNED_ALLOWED_HOST}/ghost/never${step}`)
+  const version = new OriginVersionModel(provider, `8.8.${step}`, `8.8.${step}`)
+  const request: ChaosRequest = { route: 'document', provider, foreign: false, version, platform: undefined }
   const before = await chaos.requestAndCheck(request)
-  await advance(chaos, OLD_MS)
+  await shiftMirrorClock(chaos, OLD_MS)
   await stopOrigin(chaos)
   const after = await chaos.requestAndCheck(request)
   if (before?.status === 200 && after?.status === 200)
@@ -168,17 +170,20 @@ async function outageAfterAbsence(chaos: Chaos): Promise<void> {
   await chaos.world.faults.startOrigin()
 }
 
-async function startOrigin(chaos: Chaos): Promise<void> {
+async function startOrigin(chaos: ChaosRun): Promise<void> {
   chaos.log('the origin starts')
   await chaos.world.faults.startOrigin()
 }
 
-function chooseScope(chaos: Chaos, recipe: Recipe): Scope & { kinds: readonly RequestKind[] } {
+function chooseScope(
+  chaos: ChaosRun,
+  recipe: OriginFaultRecipe,
+): OriginRequestScope & { kinds: readonly OriginRequestKind[] } {
   const { random, world } = chaos
   const everything = recipe.kinds.length > 4 && random.chance(0.15)
   const kind = random.pick(recipe.kinds)
   const kinds = everything ? recipe.kinds : [kind]
-  const provider = choosePublished(chaos)
+  const provider = pickPublishedProvider(chaos)
   const { host } = provider
   if (kind === 'discovery' || random.chance(0.3))
     return { kinds, host: random.chance(0.5) ? host : random.pick(world.hosts) }
@@ -188,11 +193,11 @@ function chooseScope(chaos: Chaos, recipe: Recipe): Scope & { kinds: readonly Re
   }
   const one = { kinds, host, provider: provider.name, version: version.spelling }
   const named = kind === 'download' || kind === 'archive'
-  return named && random.chance(0.5) ? { ...one, platform: random.pick(PLATFORMS) } : one
+  return named && random.chance(0.5) ? { ...one, platform: random.pick(CHAOS_PLATFORMS) } : one
 }
 
 /** One that is published now. */
-function chooseVersion({ random, world }: Chaos): TrueVersion | undefined {
+function chooseVersion({ random, world }: ChaosRun): OriginVersionModel | undefined {
   const published = world.providers.flatMap(({ versions }) =>
     [...versions.values()].filter((version) => version.current !== undefined),
   )

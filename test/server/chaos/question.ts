@@ -1,24 +1,24 @@
-import type { RequestKind } from '../../fixtures/origin/origin-request.ts'
-import type { Scope } from './trouble.ts'
-import type { Edition, TrueProvider, TrueVersion } from './truth.ts'
+import type { OriginRequestKind } from '../../fixtures/origin/origin-request.ts'
+import type { OriginRequestScope } from './trouble.ts'
+import type { OriginProviderModel, OriginVersionModel, PublishedReleaseEdition } from './truth.ts'
 
 /** A request to the mirror, in terms of the origin model. */
-export interface Question {
+export interface ChaosRequest {
   readonly route: 'index' | 'document' | 'archive'
-  readonly provider: TrueProvider
+  readonly provider: OriginProviderModel
   /** The mirror may not serve this host. */
   readonly foreign: boolean
-  readonly version: TrueVersion | undefined
+  readonly version: OriginVersionModel | undefined
   readonly platform: string | undefined
 }
 
-const KINDS: Readonly<Record<Question['route'], readonly RequestKind[]>> = {
+const KINDS: Readonly<Record<ChaosRequest['route'], readonly OriginRequestKind[]>> = {
   index: ['discovery', 'versions'],
   document: ['discovery', 'versions', 'download', 'sums', 'signature'],
   archive: ['discovery', 'versions', 'download', 'sums', 'signature', 'archive'],
 }
 
-export function pathOf({ route, provider, version, platform = '' }: Question): string {
+export function toRequestPath({ route, provider, version, platform = '' }: ChaosRequest): string {
   const base = `/providers/${provider.name}`
   const spelled = encodeURIComponent(version?.version ?? '')
   if (route === 'index') return `${base}/index.json`
@@ -27,7 +27,7 @@ export function pathOf({ route, provider, version, platform = '' }: Question): s
 }
 
 /** The origin requests that the response may depend on. */
-export function scopeOf({ route, provider, version, platform }: Question): Scope {
+export function toOriginRequestScope({ route, provider, version, platform }: ChaosRequest): OriginRequestScope {
   return {
     kinds: KINDS[route],
     host: provider.host,
@@ -38,6 +38,6 @@ export function scopeOf({ route, provider, version, platform }: Question): Scope
 }
 
 /** True if its archives can be unpacked. */
-export function isZip({ content }: Edition): boolean {
+export function hasValidZipArchives({ content }: PublishedReleaseEdition): boolean {
   return [...content.archives.values()].every(({ h1 }) => h1 !== undefined)
 }

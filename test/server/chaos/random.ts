@@ -1,5 +1,5 @@
 /** Choices that follow from a seed alone: the same seed, the same choices in the same order. */
-export interface Random {
+export interface SeededRandom {
   /** From 0 up to, not including, 1. */
   next(): number
   /** A whole number from `min` to `max`, both included. */
@@ -15,7 +15,7 @@ export interface Random {
 }
 
 /** Uses the mulberry32 algorithm. */
-export function createRandom(seed: number): Random {
+export function createSeededRandom(seed: number): SeededRandom {
   let state = seed | 0
   const next = (): number => {
     state = (state + 0x6d2b79f5) | 0

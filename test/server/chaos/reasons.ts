@@ -1,11 +1,11 @@
-import type { Answer } from './client.ts'
-import type { Knowledge } from './knowledge.ts'
-import type { Circumstances } from './mirror-history.ts'
-import { BELIEF_MS } from './origin-troubles.ts'
-import { isZip, type Question, scopeOf } from './question.ts'
-import type { Span } from './timeline.ts'
-import type { Scope, Trouble } from './trouble.ts'
-import type { World } from './world.ts'
+import type { ChaosResponse } from './client.ts'
+import type { ExpectedCacheModel } from './knowledge.ts'
+import type { MirrorFaultConditions } from './mirror-history.ts'
+import { NEGATIVE_CACHE_TTL_MS } from './origin-troubles.ts'
+import { type ChaosRequest, hasValidZipArchives, toOriginRequestScope } from './question.ts'
+import type { TimeSpan } from './timeline.ts'
+import type { OriginIncident, OriginRequestScope } from './trouble.ts'
+import type { ChaosOriginModel } from './world.ts'
 
 /** How long a version list stays fresh by default. */
 const LIST_MS = 300_000
@@ -17,17 +17,17 @@ const FORCED_MS = 5_000
 const FLIGHT_MS = 9_000
 
 /** Decides which errors and stale responses the origin's history and faults can explain for a request. */
-export class Reasons {
-  readonly #world: World
-  readonly #cacheModel: Knowledge
+export class AllowedResponseRules {
+  readonly #world: ChaosOriginModel
+  readonly #cacheModel: ExpectedCacheModel
 
-  constructor(world: World, cacheModel: Knowledge) {
+  constructor(world: ChaosOriginModel, cacheModel: ExpectedCacheModel) {
     this.#world = world
     this.#cacheModel = cacheModel
   }
 
   /** The error statuses that have a known cause, for an item that is not cached. */
-  getAllowedErrorStatuses(request: Question, span: Span, conditions: Circumstances): Set<number> {
+  getAllowedErrorStatuses(request: ChaosRequest, span: TimeSpan, conditions: MirrorFaultConditions): Set<number> {
     const { route, version } = request
     const allowed = new Set(this.#findIncidents(request, span).flatMap(({ statuses }) => statuses))
     if (span.to - span.from > GRACE_MS) allowed.add(504)
@@ -37,7 +37,8 @@ export class Reasons {
       this.#getCacheWindows({ from: span.from - FLIGHT_MS, to: span.to }, LIST_MS),
     )) {
       const rejected = edition.verdict === 'refused' || edition.refusedPlatforms.includes(request.platform ?? '')
-      const untrusted = edition.verdict === 'unsigned' && (!isZip(edition) || version.provider.mayBeTrusted(span.to))
+      const untrusted =
+        edition.verdict === 'unsigned' && (!hasValidZipArchives(edition) || version.provider.mayBeTrusted(span.to))
       if (rejected || untrusted) allowed.add(502)
     }
     // What the mirror knows of the release need not be what the origin has now.
@@ -47,23 +48,23 @@ export class Reasons {
   }
 
   /** True if the origin may have reported the item as missing, recently enough for that to be cached. */
-  mayBeAbsent(request: Question, span: Span): boolean {
+  mayBeAbsent(request: ChaosRequest, span: TimeSpan): boolean {
     const { route, provider, version, platform } = request
     if (this.#findIncidents(request, span).some(({ looksLikeNotFound, garbles }) => looksLikeNotFound || garbles))
       return true
-    if (provider.mayBeUnknown(this.#getAvailableWindows(request, span, BELIEF_MS))) return true
+    if (provider.mayBeUnknown(this.#getAvailableWindows(request, span, NEGATIVE_CACHE_TTL_MS))) return true
     if (route === 'index') return false
-    const scope: Scope = { ...scopeOf(request), kinds: ['discovery', 'versions'] }
+    const scope: OriginRequestScope = { ...toOriginRequestScope(request), kinds: ['discovery', 'versions'] }
     const refreshed = this.#world.faults.findAffecting(scope, span).length === 0
     if (version === undefined) return true
     if (version.mayBeUnlisted(this.#getAvailableWindows(request, span, refreshed ? FORCED_MS : LIST_MS))) return true
     // While the list is unavailable, a 404 for every platform shows that a version was withdrawn.
-    if (version.mayBeGone(this.#getAvailableWindows(request, span, BELIEF_MS, 'download'))) return true
+    if (version.mayBeGone(this.#getAvailableWindows(request, span, NEGATIVE_CACHE_TTL_MS, 'download'))) return true
     return platform !== undefined && version.editions.some(({ platforms }) => !platforms.includes(platform))
   }
 
   /** True if the mirror has no version list, or if the origin may have reported the provider as gone since then. */
-  mayLackList(request: Question, span: Span): boolean {
+  mayLackList(request: ChaosRequest, span: TimeSpan): boolean {
     const { provider } = request
     const since = this.#cacheModel.listedSince(provider)
     if (since >= span.from) return true
@@ -75,20 +76,21 @@ export class Reasons {
   }
 
   /** True if the mirror may have had to respond without confirmation from the origin. */
-  mayBeStale(request: Question, span: Span): boolean {
+  mayBeStale(request: ChaosRequest, span: TimeSpan): boolean {
     if (span.to - span.from > GRACE_MS) return true
     const { version, route } = request
     // A frozen release is checked in the background, so each response reflects the previous check, however old.
     const always = route === 'document' ? { from: 0, to: span.to } : undefined
     if (this.#findIncidents({ ...request, platform: undefined }, always ?? span).length > 0) return true
-    if (request.provider.mayBeUnknown(always ? [always] : this.#getCacheWindows(span, BELIEF_MS))) return true
+    if (request.provider.mayBeUnknown(always ? [always] : this.#getCacheWindows(span, NEGATIVE_CACHE_TTL_MS)))
+      return true
     if (version === undefined) return false
-    const windows = always ? [always] : this.#getCacheWindows(span, LIST_MS + BELIEF_MS)
+    const windows = always ? [always] : this.#getCacheWindows(span, LIST_MS + NEGATIVE_CACHE_TTL_MS)
     return version.mayBeUnlisted(windows) || version.during(windows).some(({ verdict }) => verdict !== 'accepted')
   }
 
   /** When the list behind an index may have been fetched. */
-  getListFetchSpans(request: Question, { headers, span }: Answer): Span[] {
+  getListFetchSpans(request: ChaosRequest, { headers, span }: ChaosResponse): TimeSpan[] {
     switch (headers['terramirror-cache']) {
       case 'miss':
         return [span]
@@ -107,12 +109,12 @@ export class Reasons {
   }
 
   /** True if entries of the list may have been unreadable. */
-  mayBeGarbled(request: Question, span: Span): boolean {
+  mayBeGarbled(request: ChaosRequest, span: TimeSpan): boolean {
     return this.#findIncidents(request, span).some(({ garbles }) => garbles)
   }
 
   /** The platforms that VERSION.json must list, because no fault applies and the release never changed. */
-  getRequiredPlatforms(request: Question, span: Span): string[] {
+  getRequiredPlatforms(request: ChaosRequest, span: TimeSpan): string[] {
     const { version } = request
     if (version === undefined) return []
     const [edition, ...others] = version.editions
@@ -125,20 +127,20 @@ export class Reasons {
 
   /** The times at which the origin was available, and whose responses may still be cached. */
   #getAvailableWindows(
-    request: Question,
-    span: Span,
+    request: ChaosRequest,
+    span: TimeSpan,
     limitMs: number,
     kind: 'versions' | 'download' = 'versions',
-  ): Span[] {
+  ): TimeSpan[] {
     const windows = this.#getCacheWindows(span, limitMs).map(({ from, to }) => ({ from: from - FLIGHT_MS, to }))
-    return this.#world.faults.getAvailableSpans({ ...scopeOf(request), kinds: [kind] }, windows)
+    return this.#world.faults.getAvailableSpans({ ...toOriginRequestScope(request), kinds: [kind] }, windows)
   }
 
-  #getCacheWindows(span: Span, limitMs: number): Span[] {
+  #getCacheWindows(span: TimeSpan, limitMs: number): TimeSpan[] {
     return this.#world.timeline.getCacheWindows(span, limitMs)
   }
 
-  #findIncidents(request: Question, span: Span): Trouble[] {
-    return this.#world.faults.findAffecting(scopeOf(request), span)
+  #findIncidents(request: ChaosRequest, span: TimeSpan): OriginIncident[] {
+    return this.#world.faults.findAffecting(toOriginRequestScope(request), span)
   }
 }

@@ -1,17 +1,17 @@
-import { Chaos } from './chaos.ts'
-import { ChaosMirror } from './chaos-mirror.ts'
-import { CLIENT_STEPS } from './client-steps.ts'
-import { Judge } from './judge.ts'
-import { Knowledge } from './knowledge.ts'
-import { assertAtRest, type Rest } from './leaks.ts'
-import { MIRROR_STEPS } from './mirror-steps.ts'
-import { ORIGIN_STEPS } from './origin-steps.ts'
-import { createRandom } from './random.ts'
-import { settle } from './settle.ts'
-import type { Step } from './step.ts'
-import { World } from './world.ts'
+import { ChaosRun } from './chaos.ts'
+import { ChaosMirrorProcess } from './chaos-mirror.ts'
+import { CLIENT_CHAOS_STEPS } from './client-steps.ts'
+import { ChaosResponseChecker } from './judge.ts'
+import { ExpectedCacheModel } from './knowledge.ts'
+import { assertNoLeaksWhenIdle, type IdleResourceSample } from './leaks.ts'
+import { MIRROR_CHAOS_STEPS } from './mirror-steps.ts'
+import { ORIGIN_CHAOS_STEPS } from './origin-steps.ts'
+import { createSeededRandom } from './random.ts'
+import { assertMirrorConverges } from './settle.ts'
+import type { ChaosStep } from './step.ts'
+import { ChaosOriginModel } from './world.ts'
 
-export interface RunOptions {
+export interface ChaosRunOptions {
   readonly seed: number
   readonly steps: number
   /** The number of steps between checks for convergence and leaks. Default 400. */
@@ -23,7 +23,7 @@ export interface RunOptions {
 }
 
 /** What a run has done and found. */
-export interface RunReport {
+export interface ChaosRunReport {
   readonly seed: number
   readonly steps: number
   readonly seconds: number
@@ -36,28 +36,32 @@ export interface RunReport {
   /** Response counts by route, status and cache outcome. */
   readonly responseCounts: Readonly<Record<string, number>>
   readonly lives: number
-  readonly idleSamples: readonly Rest[]
+  readonly idleSamples: readonly IdleResourceSample[]
 }
 
-const STEPS: Readonly<Record<string, Step>> = { ...CLIENT_STEPS, ...ORIGIN_STEPS, ...MIRROR_STEPS }
+const STEPS: Readonly<Record<string, ChaosStep>> = {
+  ...CLIENT_CHAOS_STEPS,
+  ...ORIGIN_CHAOS_STEPS,
+  ...MIRROR_CHAOS_STEPS,
+}
 /** Calm phases alternate with stormy phases, which have disruptive faults. */
 const STEPS_PER_PHASE = 100
 const FIRST_PUBLICATIONS = 8
 const STEP_MS = 300_000
 
 /** Runs random steps against a mirror and its origin, and stops at the first violation. */
-export async function run(options: RunOptions): Promise<RunReport> {
+export async function runChaosTest(options: ChaosRunOptions): Promise<ChaosRunReport> {
   const { seed, steps, settleEvery = 400, except = () => false, signal } = options
   const started = performance.now()
-  await using world = await World.create(seed)
-  await using mirror = await ChaosMirror.create(world)
-  const cacheModel = new Knowledge()
-  const checker = new Judge({ world, cacheModel, mirror })
-  const chaos = new Chaos({ random: createRandom(seed), world, mirror, cacheModel, checker })
+  await using world = await ChaosOriginModel.create(seed)
+  await using mirror = await ChaosMirrorProcess.create(world)
+  const cacheModel = new ExpectedCacheModel()
+  const checker = new ChaosResponseChecker({ world, cacheModel, mirror })
+  const chaos = new ChaosRun({ random: createSeededRandom(seed), world, mirror, cacheModel, checker })
   const kinds: Record<string, number> = {}
-  const idleSamples: Rest[] = []
+  const idleSamples: IdleResourceSample[] = []
   try {
-    for (let count = 0; count < FIRST_PUBLICATIONS; count += 1) await ORIGIN_STEPS.publish?.run(chaos)
+    for (let count = 0; count < FIRST_PUBLICATIONS; count += 1) await ORIGIN_CHAOS_STEPS.publish?.run(chaos)
     await mirror.start({ aheadMs: 0 })
     while (chaos.step < steps && !isOver(chaos) && signal?.aborted !== true) {
       chaos.step += 1
@@ -93,7 +97,7 @@ async function withStepTimeout(step: Promise<void> | undefined, kind: string): P
 }
 
 /** Clears all faults at the start of a calm phase. */
-async function calmDown(chaos: Chaos): Promise<void> {
+async function calmDown(chaos: ChaosRun): Promise<void> {
   if (isStormy(chaos) || chaos.step % STEPS_PER_PHASE !== 1) return
   chaos.log('calm')
   await chaos.world.faults.clearAll()
@@ -101,29 +105,29 @@ async function calmDown(chaos: Chaos): Promise<void> {
   await chaos.mirror.setDisk({ kind: 'none' })
 }
 
-function isStormy({ step }: Chaos): boolean {
+function isStormy({ step }: ChaosRun): boolean {
   return Math.floor((step - 1) / STEPS_PER_PHASE) % 2 === 1
 }
 
-function chooseKind(chaos: Chaos, except: (kind: string) => boolean): string {
+function chooseKind(chaos: ChaosRun, except: (kind: string) => boolean): string {
   const possible = Object.entries(STEPS).filter(([kind, { storm }]) => !except(kind) && (!storm || isStormy(chaos)))
   return chaos.random.weighted(Object.fromEntries(possible.map(([kind, { weight }]) => [kind, weight])))
 }
 
-async function checkWhenIdle(chaos: Chaos, earlier: readonly Rest[]): Promise<Rest> {
-  await settle(chaos)
-  const found = await assertAtRest(chaos, earlier)
+async function checkWhenIdle(chaos: ChaosRun, earlier: readonly IdleResourceSample[]): Promise<IdleResourceSample> {
+  await assertMirrorConverges(chaos)
+  const found = await assertNoLeaksWhenIdle(chaos, earlier)
   chaos.world.forgetRequests()
   return found
 }
 
-function isOver(chaos: Chaos): boolean {
+function isOver(chaos: ChaosRun): boolean {
   const [twin] = chaos.world.duplicateDownloads
   if (twin !== undefined) chaos.fail(`two requests for one thing at a time: ${twin}`)
   return chaos.violation !== undefined || chaos.mirror.crash !== undefined
 }
 
-function describe({ violation, subject, step, trail, mirror, world }: Chaos, seed: number): string {
+function describe({ violation, subject, step, trail, mirror, world }: ChaosRun, seed: number): string {
   const about =
     subject === undefined ? [] : mirror.logTail.filter((line) => subject.every((word) => line.includes(word)))
   return [

@@ -1,7 +1,7 @@
-import { type Chaos, historyOf } from './chaos.ts'
-import { advance } from './mirror-steps.ts'
-import type { Question } from './question.ts'
-import type { Content, Edition, TrueProvider, TrueVersion } from './truth.ts'
+import { type ChaosRun, formatPublishHistory } from './chaos.ts'
+import { shiftMirrorClock } from './mirror-steps.ts'
+import type { ChaosRequest } from './question.ts'
+import type { OriginProviderModel, OriginVersionModel, PublishedReleaseEdition, ReleaseArchiveSet } from './truth.ts'
 
 const MINUTE_MS = 60_000
 const MAX_TRIES = 7
@@ -13,21 +13,21 @@ const OTHERS = 3
  * Clears all faults, and advances the clock until cached metadata has expired. Fails unless every response then matches
  * the origin, except for frozen and cached items.
  */
-export async function settle(chaos: Chaos): Promise<void> {
+export async function assertMirrorConverges(chaos: ChaosRun): Promise<void> {
   chaos.log('all troubles end; from here on the answers must become exact')
   await chaos.drain()
   await chaos.mirror.setDisk({ kind: 'none' })
   await chaos.world.faults.clearAll()
   await chaos.world.faults.startOrigin()
-  await advance(chaos, 11 * MINUTE_MS)
+  await shiftMirrorClock(chaos, 11 * MINUTE_MS)
   for (const provider of chaos.world.providers) {
     await settleIndex(chaos, provider)
     for (const version of chooseVersions(chaos, provider)) await settleVersion(chaos, version)
   }
 }
 
-async function settleIndex(chaos: Chaos, provider: TrueProvider): Promise<void> {
-  const request: Question = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
+async function settleIndex(chaos: ChaosRun, provider: OriginProviderModel): Promise<void> {
+  const request: ChaosRequest = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
   const all = [...provider.versions.values()]
   const listed = all.filter((version) => version.current !== undefined)
   const must = all.filter((version) => listed.includes(version) || recordedNow(chaos, version) > 0)
@@ -46,8 +46,8 @@ async function settleIndex(chaos: Chaos, provider: TrueProvider): Promise<void> 
   })
 }
 
-async function settleVersion(chaos: Chaos, version: TrueVersion): Promise<void> {
-  const request: Question = {
+async function settleVersion(chaos: ChaosRun, version: OriginVersionModel): Promise<void> {
+  const request: ChaosRequest = {
     route: 'document',
     provider: version.provider,
     foreign: false,
@@ -73,8 +73,8 @@ async function settleVersion(chaos: Chaos, version: TrueVersion): Promise<void> 
 
 /** Repeats a request until the response is right. The response checker sees every attempt. */
 async function pollUntil(
-  chaos: Chaos,
-  request: Question,
+  chaos: ChaosRun,
+  request: ChaosRequest,
   isRight: (status: number, body: Record<string, unknown>, outcome: string) => boolean,
 ): Promise<void> {
   const seen: string[] = []
@@ -87,36 +87,36 @@ async function pollUntil(
     seen.push(`${response.status} ${outcome} ${isJson ? response.body.toString().slice(0, 600) : ''}`)
     // Frozen releases are checked in the background, so give the check that this request started some time.
     await new Promise((resolve) => setTimeout(resolve, 100 * 2 ** tries))
-    if (tries > 0) await advance(chaos, 6 * MINUTE_MS)
+    if (tries > 0) await shiftMirrorClock(chaos, 6 * MINUTE_MS)
   }
   const { provider, version, platform = '' } = request
   const name = `${request.route} of ${provider.name} ${version?.version ?? ''} ${platform}`
   chaos.fail(
-    `with all troubles over, ${name} does not become right; the last answer: ${seen.at(-1)}\n    ${version ? historyOf(version) : ''}`,
+    `with all troubles over, ${name} does not become right; the last answer: ${seen.at(-1)}\n    ${version ? formatPublishHistory(version) : ''}`,
   )
 }
 
-function mayBeFrozenToOtherContent({ cacheModel }: Chaos, version: TrueVersion): boolean {
-  const contents = new Set<Content>(version.editions.map(({ content }) => content))
+function mayBeFrozenToOtherContent({ cacheModel }: ChaosRun, version: OriginVersionModel): boolean {
+  const contents = new Set<ReleaseArchiveSet>(version.editions.map(({ content }) => content))
   const pinned = cacheModel.getFrozenContent(version)
   if (pinned !== undefined && !shrank(version)) return pinned !== version.current?.content
   return (contents.size > 1 || shrank(version)) && cacheModel.wasRequested(version)
 }
 
 /** A release that lost a file is a changed release. */
-function shrank({ editions, current }: TrueVersion): boolean {
+function shrank({ editions, current }: OriginVersionModel): boolean {
   return editions.some(({ platforms }) => platforms.some((platform) => current?.platforms.includes(platform) !== true))
 }
 
-function served({ platforms, refusedPlatforms }: Edition): string[] {
+function served({ platforms, refusedPlatforms }: PublishedReleaseEdition): string[] {
   return platforms.filter((platform) => !refusedPlatforms.includes(platform))
 }
 
-function recordedNow({ cacheModel }: Chaos, version: TrueVersion): number {
+function recordedNow({ cacheModel }: ChaosRun, version: OriginVersionModel): number {
   return cacheModel.recorded(version, performance.now()).size
 }
 
-function chooseVersions({ random }: Chaos, { versions }: TrueProvider): TrueVersion[] {
+function chooseVersions({ random }: ChaosRun, { versions }: OriginProviderModel): OriginVersionModel[] {
   const all = [...versions.values()]
   const chosen = new Set(all.slice(-LATEST))
   for (let count = 0; count < OTHERS && all.length > LATEST; count += 1) chosen.add(random.pick(all))

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { type ParseArgsConfig, parseArgs } from 'node:util'
-import { type RunReport, run } from './run.ts'
+import { type ChaosRunReport, runChaosTest } from './run.ts'
 
 const USAGE = `Usage: npm run soak -- [options]
 
@@ -69,7 +69,7 @@ const responseCounts: Record<string, number> = {}
 let steps = 0
 
 for (let count = 0; count < runs && Date.now() < end && !interrupted.signal.aborted; count += 1) {
-  const report = await run({
+  const report = await runChaosTest({
     seed: firstSeed + count,
     steps: stepsOfEach,
     signal: interrupted.signal,
@@ -88,7 +88,7 @@ function endsLife(kind: string): boolean {
   return /restart|kill|sealed/.test(kind)
 }
 
-function printReport(report: RunReport): void {
+function printReport(report: ChaosRunReport): void {
   const { seed, seconds, busySeconds, lives, idleSamples, violation } = report
   steps += report.steps
   for (const [kind, count] of Object.entries(report.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count

@@ -1,5 +1,5 @@
 /** A stretch of real time, in milliseconds of `performance.now()`. */
-export interface Span {
+export interface TimeSpan {
   readonly from: number
   readonly to: number
 }
@@ -8,7 +8,7 @@ export interface Span {
  * When a condition was true: certainly from `certainFrom` to `certainTo`, and possibly from `from` to `to`. Each change
  * takes time, during which both states are valid. The end is Infinity while the condition lasts.
  */
-export interface Period {
+export interface FuzzyTimePeriod {
   from: number
   certainFrom: number
   certainTo: number
@@ -16,7 +16,7 @@ export interface Period {
 }
 
 /** Begins a period by running `change`. `record` is called first, because a response may reflect the change early. */
-export async function beginPeriod(record: (period: Period) => void, change: () => unknown): Promise<void> {
+export async function beginTimePeriod(record: (period: FuzzyTimePeriod) => void, change: () => unknown): Promise<void> {
   const end = Number.POSITIVE_INFINITY
   const period = { from: performance.now(), certainFrom: end, certainTo: end, to: end }
   record(period)
@@ -25,18 +25,18 @@ export async function beginPeriod(record: (period: Period) => void, change: () =
 }
 
 /** Ends a period by running `change`. */
-export async function endPeriod(period: Period, change: () => unknown): Promise<void> {
+export async function endTimePeriod(period: FuzzyTimePeriod, change: () => unknown): Promise<void> {
   period.certainTo = performance.now()
   await change()
   period.to = performance.now()
 }
 
-export function touches(period: Span, spans: readonly Span[]): boolean {
+export function overlapsAnySpan(period: TimeSpan, spans: readonly TimeSpan[]): boolean {
   return spans.some((span) => period.from <= span.to && span.from <= period.to)
 }
 
 /** Subtracts only the certain part of each period. */
-export function without(spans: readonly Span[], periods: readonly Period[]): Span[] {
+export function subtractPeriodsFromSpans(spans: readonly TimeSpan[], periods: readonly FuzzyTimePeriod[]): TimeSpan[] {
   let left = [...spans]
   for (const { certainFrom, certainTo } of periods) {
     left = left.flatMap(({ from, to }) => {
@@ -60,7 +60,7 @@ interface Setting {
 const TOLERANCE_MS = 50
 
 /** Records how far the mirror's clock was ahead of or behind the real clock. */
-export class Timeline {
+export class ClockOffsetHistory {
   readonly #settings: Setting[] = [{ from: Number.NEGATIVE_INFINITY, to: Number.POSITIVE_INFINITY, aheadMs: 0 }]
 
   /** By how much the mirror's clock is ahead of the real one now. */
@@ -80,7 +80,7 @@ export class Timeline {
    * The times at which the mirror may have fetched data that it still uses during `span`, including `span` itself. Data
    * is cached for `limitMs` by the mirror's clock, and expires if that clock puts it in the future.
    */
-  getCacheWindows(span: Span, limitMs: number): Span[] {
+  getCacheWindows(span: TimeSpan, limitMs: number): TimeSpan[] {
     const spans = [span]
     for (const now of this.#settings) {
       const until = Math.min(now.to, span.to)

@@ -1,11 +1,11 @@
-import type { Behaviour } from '../../fixtures/origin/fault.ts'
-import type { RecordedRequest, RequestKind } from '../../fixtures/origin/origin-request.ts'
-import type { Random } from './random.ts'
-import type { Period } from './timeline.ts'
+import type { FaultBehavior } from '../../fixtures/origin/fault.ts'
+import type { OriginRequestKind, RecordedRequest } from '../../fixtures/origin/origin-request.ts'
+import type { SeededRandom } from './random.ts'
+import type { FuzzyTimePeriod } from './timeline.ts'
 
 /** Selects requests to the origin. A missing field matches anything. */
-export interface Scope {
-  readonly kinds?: readonly RequestKind[]
+export interface OriginRequestScope {
+  readonly kinds?: readonly OriginRequestKind[]
   readonly host?: string
   /** In full, `HOST/NAMESPACE/TYPE`. */
   readonly provider?: string
@@ -15,7 +15,7 @@ export interface Scope {
 }
 
 /** The possible effects of an origin fault on items that are not cached. */
-export interface Effect {
+export interface OriginFaultEffect {
   /** The statuses that the mirror may return. */
   readonly statuses: readonly number[]
   /** The fault cannot be distinguished from a real "not found". */
@@ -33,42 +33,42 @@ export interface Effect {
 }
 
 /** A current or past fault at the origin. */
-export interface Trouble extends Scope, Effect {
+export interface OriginIncident extends OriginRequestScope, OriginFaultEffect {
   readonly name: string
-  readonly period: Period
+  readonly period: FuzzyTimePeriod
 }
 
 /** A way for an origin to misbehave. Without `effect`, the mirror must hide the fault from clients. */
-export interface Recipe {
+export interface OriginFaultRecipe {
   readonly name: string
   readonly weight: number
-  readonly kinds: readonly RequestKind[]
-  readonly behaviour: Behaviour
+  readonly kinds: readonly OriginRequestKind[]
+  readonly behaviour: FaultBehavior
   readonly times?: number
   readonly when?: (request: RecordedRequest) => boolean
-  readonly effect?: (kind: RequestKind) => Effect
+  readonly effect?: (kind: OriginRequestKind) => OriginFaultEffect
 }
 
-const METADATA_KINDS: readonly RequestKind[] = ['versions', 'download', 'sums', 'signature']
-const ALL: readonly RequestKind[] = ['discovery', ...METADATA_KINDS, 'archive']
+const METADATA_KINDS: readonly OriginRequestKind[] = ['versions', 'download', 'sums', 'signature']
+const ALL: readonly OriginRequestKind[] = ['discovery', ...METADATA_KINDS, 'archive']
 
-const outage = (): Effect => ({ statuses: [502, 504], blocks: true })
-const slowOutage = (): Effect => ({ statuses: [502, 504], blocks: true, slackMs: 9_000 })
-const rejection = (): Effect => ({ statuses: [502] })
+const outage = (): OriginFaultEffect => ({ statuses: [502, 504], blocks: true })
+const slowOutage = (): OriginFaultEffect => ({ statuses: [502, 504], blocks: true, slackMs: 9_000 })
+const rejection = (): OriginFaultEffect => ({ statuses: [502] })
 
 /** A 404 for checksums, a signature or a linked archive is an error, and does not mean that the item is missing. */
-function notFound(kind: RequestKind): Effect {
+function notFound(kind: OriginRequestKind): OriginFaultEffect {
   return kind === 'sums' || kind === 'signature' || kind === 'archive'
     ? rejection()
     : { statuses: [502, 504], looksLikeNotFound: true }
 }
 
 /** The mirror sends no request during the pause, and remembers its failures for a while. */
-function rateLimit(pauseMs: number): () => Effect {
+function rateLimit(pauseMs: number): () => OriginFaultEffect {
   return () => ({ statuses: [503], isRateLimit: true, blocks: true, memoryMs: pauseMs + 30_000 })
 }
 
-function garbled(kind: RequestKind): Effect {
+function garbled(kind: OriginRequestKind): OriginFaultEffect {
   return kind === 'versions' ? { statuses: [502], garbles: true, memoryMs: 330_000 } : rejection()
 }
 
@@ -76,7 +76,7 @@ const isOriginal = ({ url }: RecordedRequest): boolean => !url.startsWith('/at/'
 const once = { times: 1 }
 
 /** Weights are relative to each other. */
-export const RECIPES: readonly Recipe[] = [
+export const ORIGIN_FAULT_RECIPES: readonly OriginFaultRecipe[] = [
   ...[500, 502, 503, 401, 403, 410].map((status) => {
     return { name: `status ${status}`, weight: 3, kinds: ALL, behaviour: { status }, effect: outage }
   }),
@@ -144,18 +144,24 @@ export const RECIPES: readonly Recipe[] = [
 ]
 
 /** Picks a matching recipe at random, by weight. */
-export function pickRecipe(random: Random, which: (recipe: Recipe) => boolean): Recipe {
-  const possible = RECIPES.filter(which)
+export function pickFaultRecipe(
+  random: SeededRandom,
+  which: (recipe: OriginFaultRecipe) => boolean,
+): OriginFaultRecipe {
+  const possible = ORIGIN_FAULT_RECIPES.filter(which)
   const weights = Object.fromEntries(possible.map(({ weight }, index) => [String(index), weight]))
   return possible[Number(random.weighted(weights))] ?? random.pick(possible)
 }
 
 /** A rate limit affects all requests to its host, even those outside its scope. */
-export function reaches(fault: Scope & Effect, scope: Scope): boolean {
-  return fault.isRateLimit === true ? sameHost(fault, scope) : strikes(fault, scope)
+export function canFaultAffectRequests(
+  fault: OriginRequestScope & OriginFaultEffect,
+  scope: OriginRequestScope,
+): boolean {
+  return fault.isRateLimit === true ? sameHost(fault, scope) : doRequestScopesOverlap(fault, scope)
 }
 
-export function strikes(fault: Scope, scope: Scope): boolean {
+export function doRequestScopesOverlap(fault: OriginRequestScope, scope: OriginRequestScope): boolean {
   const { kinds } = fault
   return (
     sameHost(fault, scope) &&
@@ -166,6 +172,6 @@ export function strikes(fault: Scope, scope: Scope): boolean {
   )
 }
 
-function sameHost({ host }: Scope, scope: Scope): boolean {
+function sameHost({ host }: OriginRequestScope, scope: OriginRequestScope): boolean {
   return host === undefined || scope.host === undefined || host === scope.host
 }

@@ -1,8 +1,8 @@
-import type { Period, Span } from './timeline.ts'
-import { touches, without } from './timeline.ts'
+import type { FuzzyTimePeriod, TimeSpan } from './timeline.ts'
+import { overlapsAnySpan, subtractPeriodsFromSpans } from './timeline.ts'
 
 /** One archive as it was published, wherever and in whichever edition. */
-export interface TrueArchive {
+export interface OriginArchiveModel {
   readonly bytes: Buffer
   /** Lower-case hexadecimal. */
   readonly digest: string
@@ -11,37 +11,37 @@ export interface TrueArchive {
 }
 
 /** One generation of bytes of a version. Editions with the same content differ in platforms or signatures only. */
-export interface Content {
+export interface ReleaseArchiveSet {
   readonly name: string
-  readonly archives: ReadonlyMap<string, TrueArchive>
+  readonly archives: ReadonlyMap<string, OriginArchiveModel>
 }
 
 /** How the mirror must treat an edition. `unsigned` is accepted unless the provider was seen signed before. */
-export type Verdict = 'accepted' | 'refused' | 'unsigned'
+export type ExpectedVerificationResult = 'accepted' | 'refused' | 'unsigned'
 
 /** One state of a version at the origin. */
-export interface Edition {
-  readonly content: Content
+export interface PublishedReleaseEdition {
+  readonly content: ReleaseArchiveSet
   readonly platforms: readonly string[]
-  readonly verdict: Verdict
+  readonly verdict: ExpectedVerificationResult
   /** Platforms whose metadata contradicts SHA256SUMS. */
   readonly refusedPlatforms: readonly string[]
   readonly signed: boolean
-  readonly period: Period
+  readonly period: FuzzyTimePeriod
 }
 
 /** One version of a provider, through all of its history at the origin. */
-export class TrueVersion {
-  readonly provider: TrueProvider
+export class OriginVersionModel {
+  readonly provider: OriginProviderModel
   /** Canonical. */
   readonly version: string
   /** As the origin writes it. */
   readonly spelling: string
-  readonly editions: Edition[] = []
+  readonly editions: PublishedReleaseEdition[] = []
   /** When the origin listed it. */
-  readonly listed: Period[] = []
+  readonly listed: FuzzyTimePeriod[] = []
 
-  constructor(provider: TrueProvider, version: string, spelling: string) {
+  constructor(provider: OriginProviderModel, version: string, spelling: string) {
     this.provider = provider
     this.version = version
     this.spelling = spelling
@@ -52,7 +52,7 @@ export class TrueVersion {
   }
 
   /** What the origin publishes now. */
-  get current(): Edition | undefined {
+  get current(): PublishedReleaseEdition | undefined {
     const last = this.editions.at(-1)
     return last !== undefined && last.period.to === Number.POSITIVE_INFINITY ? last : undefined
   }
@@ -63,30 +63,30 @@ export class TrueVersion {
   }
 
   /** The editions that were published at any time during the spans. */
-  during(spans: readonly Span[]): Edition[] {
-    return this.editions.filter(({ period }) => touches(period, spans))
+  during(spans: readonly TimeSpan[]): PublishedReleaseEdition[] {
+    return this.editions.filter(({ period }) => overlapsAnySpan(period, spans))
   }
 
   /** True if the version may have been unpublished at any time during the spans. */
-  mayBeGone(spans: readonly Span[]): boolean {
+  mayBeGone(spans: readonly TimeSpan[]): boolean {
     const periods = this.editions.map(({ period }) => period)
-    return without(spans, periods).length > 0
+    return subtractPeriodsFromSpans(spans, periods).length > 0
   }
 
   /** True if it may have been missing from the origin's list at a moment of the spans. */
-  mayBeUnlisted(spans: readonly Span[]): boolean {
-    return without(spans, this.listed).length > 0
+  mayBeUnlisted(spans: readonly TimeSpan[]): boolean {
+    return subtractPeriodsFromSpans(spans, this.listed).length > 0
   }
 }
 
 /** One provider address, through all of its history at the origin. */
-export class TrueProvider {
+export class OriginProviderModel {
   readonly host: string
   readonly namespace: string
   readonly type: string
-  readonly versions = new Map<string, TrueVersion>()
+  readonly versions = new Map<string, OriginVersionModel>()
   /** When the provider existed at the origin, even without versions. */
-  readonly known: Period[] = []
+  readonly known: FuzzyTimePeriod[] = []
 
   constructor(name: string) {
     const [host = '', namespace = '', type = ''] = name.split('/')
@@ -100,15 +100,15 @@ export class TrueProvider {
   }
 
   /** Gets or creates a version. */
-  version(version: string, spelling = version): TrueVersion {
-    const found = this.versions.get(version) ?? new TrueVersion(this, version, spelling)
+  version(version: string, spelling = version): OriginVersionModel {
+    const found = this.versions.get(version) ?? new OriginVersionModel(this, version, spelling)
     this.versions.set(version, found)
     return found
   }
 
   /** True if the origin may have returned 404 for the version list at any time during the spans. */
-  mayBeUnknown(spans: readonly Span[]): boolean {
-    return without(spans, this.known).length > 0
+  mayBeUnknown(spans: readonly TimeSpan[]): boolean {
+    return subtractPeriodsFromSpans(spans, this.known).length > 0
   }
 
   /** True if a signed edition was published by that moment: the mirror may have seen it. */

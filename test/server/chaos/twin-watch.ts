@@ -1,7 +1,7 @@
-import type { Fault } from '../../fixtures/origin/fault.ts'
+import type { InjectedFault } from '../../fixtures/origin/fault.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import type { RecordedRequest } from '../../fixtures/origin/origin-request.ts'
-import type { MachineWatch } from './machine-watch.ts'
+import type { CpuContentionMonitor } from './machine-watch.ts'
 
 /** A request that the mirror has given up may take a moment to end at the origin. */
 const LINGER_MS = 700
@@ -9,14 +9,14 @@ const LINGER_MS = 700
 const MAX_CHECKS = 10
 
 /** Detects concurrent requests to the origin for the same archive. */
-export class TwinWatch {
+export class DuplicateDownloadDetector {
   /** Keys of requests that ran side by side for long. */
   readonly found: string[] = []
   readonly #origin: TestOrigin
-  readonly #machine: MachineWatch
-  #fault: Fault | undefined
+  readonly #machine: CpuContentionMonitor
+  #fault: InjectedFault | undefined
 
-  constructor(origin: TestOrigin, machine: MachineWatch) {
+  constructor(origin: TestOrigin, machine: CpuContentionMonitor) {
     this.#origin = origin
     this.#machine = machine
     this.renew()

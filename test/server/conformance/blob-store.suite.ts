@@ -32,7 +32,7 @@ async function contentOf(store: BlobStore, digest: string): Promise<Buffer | und
   return blob && (await readToEnd(blob))
 }
 
-export function blobStoreSuite(name: string, create: () => Promise<BlobStoreUnderTest>): void {
+export function describeBlobStoreContract(name: string, create: () => Promise<BlobStoreUnderTest>): void {
   describe(`BlobStore contract: ${name}`, () => {
     for (const sizes of [
       [0],

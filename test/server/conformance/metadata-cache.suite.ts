@@ -6,7 +6,7 @@ export interface MetadataCacheUnderTest extends AsyncDisposable {
   readonly cache: MetadataCache
 }
 
-export function metadataCacheSuite(name: string, create: () => Promise<MetadataCacheUnderTest>): void {
+export function describeMetadataCacheContract(name: string, create: () => Promise<MetadataCacheUnderTest>): void {
   describe(`MetadataCache contract: ${name}`, () => {
     test('stores and returns any JSON value under any key', async () => {
       await using subject = await create()

@@ -14,7 +14,7 @@ const HARD_NAMES = [
   'L'.repeat(180), '.'.repeat(180), '日'.repeat(180), `${'日'.repeat(179)}x`, 'x'.repeat(179), `${'x'.repeat(175)}.json`,
 ] // biome-ignore format: a table
 
-export function recordStoreSuite(name: string, create: () => Promise<RecordStoreUnderTest>): void {
+export function describeRecordStoreContract(name: string, create: () => Promise<RecordStoreUnderTest>): void {
   describe(`RecordStore contract: ${name}`, () => {
     test('stores and returns any JSON document', async () => {
       await using subject = await create()

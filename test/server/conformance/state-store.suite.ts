@@ -1,14 +1,14 @@
 import { describe, expect, test } from 'vitest'
-import type { StateStore } from '../../../src/server/store/state-store.ts'
+import type { InstanceStateStore } from '../../../src/server/store/state-store.ts'
 
 /** An initially empty store. */
 export interface StateStoreUnderTest extends AsyncDisposable {
-  readonly store: StateStore
+  readonly store: InstanceStateStore
 }
 
 /** Tests the store's journals. Its records have their own suite. */
-export function stateStoreSuite(name: string, create: () => Promise<StateStoreUnderTest>): void {
-  const read = async (store: StateStore, journal: string): Promise<unknown[]> => {
+export function describeStateStoreContract(name: string, create: () => Promise<StateStoreUnderTest>): void {
+  const read = async (store: InstanceStateStore, journal: string): Promise<unknown[]> => {
     await using opened = await store.journal(journal)
     return Array.fromAsync(opened.read())
   }

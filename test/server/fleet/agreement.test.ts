@@ -1,47 +1,49 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
-import { GitRepository } from '../../fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { askModule, locationOf } from '../../fixtures/module-client.ts'
-import { askVersions } from '../../fixtures/registry-client.ts'
-import { useEngine } from './fleet.suite.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { parseServedLocation, requestModuleDownload } from '../../fixtures/module-client.ts'
+import { requestProviderVersions } from '../../fixtures/registry-client.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
 import {
-  cacheWidget,
-  download,
-  operate,
-  outcomeOf,
-  publishWidget,
-  releaseObject,
-  statedDigest,
+  cacheWidgetInBucket,
+  downloadWidgetProvider,
+  expectAdminSuccess,
+  fetchDeclaredDigest,
+  getDigestOrError,
+  publishWidgetProvider,
+  releaseObjectName,
 } from './fleet-client.ts'
-import { LINUX, NET, type TestFleet, WIDGET } from './fleet-fixture.ts'
+import { LINUX_PLATFORM, NET_MODULE, type TestFleet, WIDGET_PROVIDER } from './fleet-fixture.ts'
 
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 
 async function listed(mirror: TestMirror): Promise<string[] | string> {
-  const response = await mirror.index(WIDGET)
-  return response.status === 200 ? Object.keys(response.json().versions) : outcomeOf(response)
+  const response = await mirror.index(WIDGET_PROVIDER)
+  return response.status === 200 ? Object.keys(response.json().versions) : getDigestOrError(response)
 }
 
 describe('state shared with a new replica', () => {
   test('a new replica serves a cached version that the origin has withdrawn', async () => {
     await using fleet = await openFleet()
-    await publishWidget(fleet.origin, '2.0.0')
-    const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
-    fleet.origin.withdraw(WIDGET, '1.0.0')
+    await publishWidgetProvider(fleet.origin, '2.0.0')
+    const digest = await cacheWidgetInBucket(fleet, await fleet.start(), '1.0.0')
+    fleet.origin.withdraw(WIDGET_PROVIDER, '1.0.0')
     const replica = await fleet.start()
-    await expect.poll(async () => (await askVersions(replica, WIDGET)).json().versions).toHaveLength(2)
-    expect(await download(replica, '1.0.0')).toBe(digest)
+    await expect
+      .poll(async () => (await requestProviderVersions(replica, WIDGET_PROVIDER)).json().versions)
+      .toHaveLength(2)
+    expect(await downloadWidgetProvider(replica, '1.0.0')).toBe(digest)
   })
 
   test('a new replica lists platforms whose metadata arrived after the version was frozen', async () => {
     await using fleet = await openFleet()
-    const platforms = [LINUX, 'linux_arm64', 'linux_386', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
-    await cacheWidget(fleet, await fleet.start(), '1.0.0', { platforms })
-    await expect.poll(() => fleet.read(releaseObject('1.0.0'))).toContain('"complete":true')
+    const platforms = [LINUX_PLATFORM, 'linux_arm64', 'linux_386', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
+    await cacheWidgetInBucket(fleet, await fleet.start(), '1.0.0', { platforms })
+    await expect.poll(() => fleet.read(releaseObjectName('1.0.0'))).toContain('"complete":true')
     await fleet.origin.stop()
-    expect(Object.keys((await (await fleet.start()).version(WIDGET, '1.0.0')).json().archives).sort()).toEqual(
+    expect(Object.keys((await (await fleet.start()).version(WIDGET_PROVIDER, '1.0.0')).json().archives).sort()).toEqual(
       platforms.sort(),
     )
   })
@@ -49,43 +51,45 @@ describe('state shared with a new replica', () => {
   test('all replicas reject unsigned releases of a previously signed provider, until purge --forget', async () => {
     await using fleet = await openFleet()
     const config = { verification: { signatures: 'whenListed' } }
-    const unsigned = await publishWidget(fleet.origin, '2.0.0', { key: null })
+    const unsigned = await publishWidgetProvider(fleet.origin, '2.0.0', { key: null })
     const [first, second, early] = [
       await fleet.start({ config }),
       await fleet.start({ config }),
       await fleet.start({ config }),
     ]
-    expect(await statedDigest(early, '2.0.0')).toBe(unsigned)
-    await cacheWidget(fleet, first, '1.0.0')
-    for (const replica of [second, early]) expect(await download(replica, '2.0.0')).toBe('502 SIGNATURE_REQUIRED')
-    await operate(second, `DELETE /packages/${HOST}/${WIDGET}?forget=true`)
-    await expect.poll(() => download(first, '2.0.0')).toBe(unsigned)
+    expect(await fetchDeclaredDigest(early, '2.0.0')).toBe(unsigned)
+    await cacheWidgetInBucket(fleet, first, '1.0.0')
+    for (const replica of [second, early])
+      expect(await downloadWidgetProvider(replica, '2.0.0')).toBe('502 SIGNATURE_REQUIRED')
+    await expectAdminSuccess(second, `DELETE /packages/${REGISTRY_HOST}/${WIDGET_PROVIDER}?forget=true`)
+    await expect.poll(() => downloadWidgetProvider(first, '2.0.0')).toBe(unsigned)
   })
 
   test('all replicas serve the current and previous archives of a module that follows a branch', async () => {
-    await using source = await GitRepository.create()
+    await using source = await TestGitRepository.create()
     await using fleet = await openFleet()
     const [eager, lazy] = [await fleet.start({ config: { freshness: { versions: '0' } } }), await fleet.start()]
     fleet.origin.serveGit('acme/net', { path: source.path })
     fleet.origin.publishModule({
-      module: NET,
+      module: NET_MODULE,
       version: '1.0.0',
-      location: `git::https://${HOST}/git/acme/net.git?ref=main`,
+      location: `git::https://${REGISTRY_HOST}/git/acme/net.git?ref=main`,
     })
-    const locate = async (replica: TestMirror) => locationOf(await askModule(replica, NET, '1.0.0'), NET, '1.0.0')
+    const locate = async (replica: TestMirror) =>
+      parseServedLocation(await requestModuleDownload(replica, NET_MODULE, '1.0.0'), NET_MODULE, '1.0.0')
     await source.commit({ 'main.tf': '# before\n' })
     const before = await locate(lazy)
     await source.commit({ 'main.tf': '# after\n' })
     await expect.poll(() => locate(eager)).not.toEqual(before)
     const after = await locate(eager)
     for (const replica of [lazy, await fleet.start()]) {
-      for (const { path, digest } of [after, before]) expect(outcomeOf(await replica.request(path))).toBe(digest)
+      for (const { path, digest } of [after, before]) expect(getDigestOrError(await replica.request(path))).toBe(digest)
     }
   })
 })
 
 describe('minimumAge', () => {
-  const history = `history/providers/${HOST}/${WIDGET}.json`
+  const history = `history/providers/${REGISTRY_HOST}/${WIDGET_PROVIDER}.json`
   const withAge = (minimumAge: string) => ({
     policy: { minimumAge },
     verification: { signatures: 'whenListed' },
@@ -95,8 +99,8 @@ describe('minimumAge', () => {
   /** Version 2.0.0 has no signature or date, so only the time it was first seen shows that it is new. */
   async function seeNewVersion(fleet: TestFleet): Promise<void> {
     const first = await fleet.start({ config: withAge('30m') })
-    await cacheWidget(fleet, first, '1.0.0', { key: null })
-    await publishWidget(fleet.origin, '2.0.0', { key: null })
+    await cacheWidgetInBucket(fleet, first, '1.0.0', { key: null })
+    await publishWidgetProvider(fleet.origin, '2.0.0', { key: null })
     await expect
       .poll(async () => [await listed(first), await fleet.read(history)])
       .toEqual([['1.0.0'], expect.stringContaining('2.0.0')])
@@ -105,7 +109,7 @@ describe('minimumAge', () => {
   test('a new replica also hides a too-recent version, even if it is sealed or its clock is ahead', async () => {
     await using fleet = await openFleet()
     await seeNewVersion(fleet)
-    await cacheWidget(fleet, await fleet.start({ config: withAge('0') }), '2.0.0', { key: null })
+    await cacheWidgetInBucket(fleet, await fleet.start({ config: withAge('0') }), '2.0.0', { key: null })
     expect(await listed(await fleet.start({ config: withAge('30m'), now: () => Date.now() + 3_600_000 }))).toEqual([
       '1.0.0',
     ])
@@ -139,7 +143,7 @@ test.each(['the download starts again', 'the S3 server rejects uploads in parts'
     const replica = await fleet.start()
     if (trouble.includes('parts')) replica.link.fault = (request) => (request.startsWith('POST') ? 403 : undefined)
     else fleet.origin.fault({ kind: 'archive', times: 1 }, { torn: 0.98, ignoreRange: true, wrongBytes: true })
-    const digest = await cacheWidget(fleet, replica, '1.0.0', { archiveBytes: 9_000_000 })
-    expect(await download(await fleet.start({ config: { mode: 'sealed' } }), '1.0.0')).toBe(digest)
+    const digest = await cacheWidgetInBucket(fleet, replica, '1.0.0', { archiveBytes: 9_000_000 })
+    expect(await downloadWidgetProvider(await fleet.start({ config: { mode: 'sealed' } }), '1.0.0')).toBe(digest)
   },
 )

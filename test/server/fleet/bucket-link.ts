@@ -1,7 +1,7 @@
 import { Agent, type IncomingMessage, request, type ServerResponse } from 'node:http'
 import { buffer } from 'node:stream/consumers'
 import { sendS3Error } from './memory-s3.ts'
-import { serveLocally } from './s3-server.ts'
+import { startLoopbackHttpServer } from './s3-server.ts'
 
 /**
  * The fault to inject into a request.
@@ -9,24 +9,24 @@ import { serveLocally } from './s3-server.ts'
  * - `unanswered`: the server gets the request, but its response is lost.
  * - `unconditional`: the server does not see the conditional headers.
  */
-export type LinkFault = 'reset' | 'torn' | 'unanswered' | 'unconditional' | 403 | 503 | undefined
+export type BucketProxyFault = 'reset' | 'torn' | 'unanswered' | 'unconditional' | 403 | 503 | undefined
 
 /** A proxy on the link between one replica and the S3 server. */
-export interface BucketLink extends AsyncDisposable {
+export interface BucketFaultProxy extends AsyncDisposable {
   readonly endpoint: string
   /** As `PUT blobs/sha256/…` or `LIST jobs/`, without bucket and prefix, oldest first. */
   readonly requests: string[]
   /** Called for each request, which waits for the result. */
-  fault: ((request: string) => LinkFault | Promise<LinkFault>) | undefined
+  fault: ((request: string) => BucketProxyFault | Promise<BucketProxyFault>) | undefined
 }
 
 /** Forwards requests to the S3 server at `port`. The caller disposes of the proxy. */
-export async function openBucketLink(port: number): Promise<BucketLink> {
+export async function startBucketFaultProxy(port: number): Promise<BucketFaultProxy> {
   const agent = new Agent({ keepAlive: true, timeout: 4_000 })
-  const server = await serveLocally(
+  const server = await startLoopbackHttpServer(
     (incoming, outgoing) => void forward(incoming, outgoing).catch(() => outgoing.destroy()),
   )
-  const link: BucketLink = {
+  const link: BucketFaultProxy = {
     endpoint: `http://127.0.0.1:${server.port}`,
     requests: [],
     fault: undefined,

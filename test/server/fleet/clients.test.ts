@@ -1,22 +1,27 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { HOST, requireWidget } from '../../fixtures/mirror-workspace.ts'
-import { bothServicesConfig, installedModules, moduleCalls, recommendedConfig } from '../../fixtures/module-client.ts'
+import { REGISTRY_HOST, requireWidgetProvider } from '../../fixtures/mirror-workspace.ts'
+import {
+  formatModuleCalls,
+  providerAndModuleHostBlock,
+  readInstalledModuleDirs,
+  recommendedCliConfig,
+} from '../../fixtures/module-client.ts'
 import {
   CURRENT_PLATFORM,
   createWorkspace,
   credentialsConfig,
   terraformAvailable,
 } from '../../fixtures/terraform-cli.ts'
-import { tokenEntry, tokenOf } from '../access/two-teams.ts'
-import { useEngine } from './fleet.suite.ts'
-import { versions } from './fleet-client.ts'
-import { NET, publishNet, WIDGET } from './fleet-fixture.ts'
-import { startRoundRobin } from './round-robin.ts'
+import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
+import { generatePatchVersions } from './fleet-client.ts'
+import { NET_MODULE, publishNetModule, WIDGET_PROVIDER } from './fleet-fixture.ts'
+import { startRoundRobinBalancer } from './round-robin.ts'
 
-const auth = { tokens: { ci: tokenEntry('ci') }, linksValidFor: '10m' }
-const openFleet = useEngine('memory')
+const auth = { tokens: { ci: createTokenConfig('ci') }, linksValidFor: '10m' }
+const openFleet = useFleetS3Server('memory')
 
 describe.runIf(terraformAvailable()).each([
   { how: 'with a token', config: { auth } },
@@ -27,30 +32,37 @@ describe.runIf(terraformAvailable()).each([
     // By this replica's clock, all links signed by the other replicas have expired.
     const victim = await fleet.spawn({ config, clockAheadMs: 3_600_000 })
     const survivors = [await fleet.start({ config }), await fleet.start({ config })]
-    await using balancer = await startRoundRobin([victim, ...survivors])
+    await using balancer = await startRoundRobinBalancer([victim, ...survivors])
     const { url, caPem } = balancer
-    const credentials = [HOST, new URL(url).host].map((host) => credentialsConfig(host, tokenOf('ci'))).join('')
-    for (const version of versions(3)) {
-      await fleet.origin.publish({ provider: WIDGET, version, platforms: [CURRENT_PLATFORM] })
-      publishNet(fleet.origin, version)
+    const credentials = [REGISTRY_HOST, new URL(url).host]
+      .map((host) => credentialsConfig(host, getTestToken('ci')))
+      .join('')
+    for (const version of generatePatchVersions(3)) {
+      await fleet.origin.publish({ provider: WIDGET_PROVIDER, version, platforms: [CURRENT_PLATFORM] })
+      publishNetModule(fleet.origin, version)
     }
     const install = async (version: string, cliConfig: string): Promise<void> => {
       await using workspace = await createWorkspace({
-        providers: requireWidget(version),
+        providers: requireWidgetProvider(version),
         cliConfig: cliConfig + credentials,
         caPem,
       })
-      await writeFile(join(workspace.dir, 'modules.tf'), moduleCalls({ net: { source: `${HOST}/${NET}`, version } }))
+      await writeFile(
+        join(workspace.dir, 'modules.tf'),
+        formatModuleCalls({ net: { source: `${REGISTRY_HOST}/${NET_MODULE}`, version } }),
+      )
       const { code, output } = await workspace.run(['init'])
       expect(code, output).toBe(0)
-      expect(await workspace.installed()).toEqual([`${HOST}/${WIDGET}/${version}/${CURRENT_PLATFORM}`])
-      expect(await readFile(join((await installedModules(workspace)).net ?? '', 'main.tf'), 'utf8')).toBe(
+      expect(await workspace.installed()).toEqual([
+        `${REGISTRY_HOST}/${WIDGET_PROVIDER}/${version}/${CURRENT_PLATFORM}`,
+      ])
+      expect(await readFile(join((await readInstalledModuleDirs(workspace)).net ?? '', 'main.tf'), 'utf8')).toBe(
         `# ${version}\n`,
       )
     }
 
-    await install('1.0.0', recommendedConfig(url))
-    await install('1.0.1', bothServicesConfig(url))
+    await install('1.0.0', recommendedCliConfig(url))
+    await install('1.0.1', providerAndModuleHostBlock(url))
     expect(fleet.origin.count('archive')).toBe(2)
 
     // The replica that serves the download metadata is killed before the client follows its first link.
@@ -60,7 +72,7 @@ describe.runIf(terraformAvailable()).each([
         await victim.kill()
       } else if (path.includes('/download/') && !victim.child.killed) balancer.replicas = [victim]
     }
-    await install('1.0.2', bothServicesConfig(url))
+    await install('1.0.2', providerAndModuleHostBlock(url))
     expect(victim.child.signalCode).toBe('SIGKILL')
   })
 })

@@ -4,55 +4,55 @@ import { zipSync } from 'fflate'
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
 import { openS3Bucket } from '../../../src/server/store/bucket/s3-bucket.ts'
 import {
-  type MirrorOptions,
   type SpawnedMirror,
   spawnMirror,
   startMirror,
   type TestMirror,
+  type TestMirrorOptions,
 } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { bufferBody } from '../../fixtures/origin/reply.ts'
-import { MAIN } from '../../programs.ts'
-import { type BucketLink, openBucketLink } from './bucket-link.ts'
-import { BUCKET, type LocalServer, S3_ENV } from './s3-server.ts'
+import { PROGRAM_ENTRY_POINT } from '../../programs.ts'
+import { type BucketFaultProxy, startBucketFaultProxy } from './bucket-link.ts'
+import { type LoopbackServer, TEST_AWS_ENV, TEST_BUCKET_NAME } from './s3-server.ts'
 
-export const KEY = 'the-key-of-the-fleet-in-these-tests-0123456789'
-export const WIDGET = 'acme/widget'
-export const NET = 'acme/net/aws'
-export const LINUX = 'linux_amd64'
+export const FLEET_SHARED_KEY = 'the-key-of-the-fleet-in-these-tests-0123456789'
+export const WIDGET_PROVIDER = 'acme/widget'
+export const NET_MODULE = 'acme/net/aws'
+export const LINUX_PLATFORM = 'linux_amd64'
 
 /** How a replica differs from the others. */
-export interface ReplicaOptions extends Partial<MirrorOptions> {
+export interface TestReplicaOptions extends Partial<TestMirrorOptions> {
   /** Settings in the `shared` section. */
   readonly shared?: Record<string, unknown>
   /** The initial fault on its link to the bucket. */
-  readonly fault?: BucketLink['fault']
+  readonly fault?: BucketFaultProxy['fault']
   /** Only for `spawn`: how far ahead the process's `Date` is. */
   readonly clockAheadMs?: number
 }
 
 /** A mirror with its own link to the bucket. It speaks plain HTTP, as behind a load balancer. */
-export type Replica<Mirror = TestMirror> = Mirror & { readonly link: BucketLink }
+export type TestReplica<Mirror = TestMirror> = Mirror & { readonly link: BucketFaultProxy }
 
 /** An origin, a new prefix in a bucket, and the replicas that a test adds. Disposing of it stops them all. */
 export class TestFleet implements AsyncDisposable {
   readonly origin: TestOrigin
   /** Direct access, without the key. */
   readonly bucket: Bucket
-  readonly #s3: LocalServer
+  readonly #s3: LoopbackServer
   readonly #prefix: string
   readonly #started = new AsyncDisposableStack()
 
-  private constructor(s3: LocalServer, prefix: string, origin: TestOrigin, bucket: Bucket) {
+  private constructor(s3: LoopbackServer, prefix: string, origin: TestOrigin, bucket: Bucket) {
     this.#s3 = s3
     this.#prefix = prefix
     this.origin = this.#started.use(origin)
     this.bucket = this.#started.use(bucket)
   }
 
-  static async open(s3: LocalServer): Promise<TestFleet> {
-    const bucket = `${BUCKET}/${randomUUID()}`
+  static async open(s3: LoopbackServer): Promise<TestFleet> {
+    const bucket = `${TEST_BUCKET_NAME}/${randomUUID()}`
     return new TestFleet(
       s3,
       bucket,
@@ -62,15 +62,18 @@ export class TestFleet implements AsyncDisposable {
   }
 
   /** Starts a replica inside this process. */
-  start(options: ReplicaOptions = {}): Promise<Replica> {
+  start(options: TestReplicaOptions = {}): Promise<TestReplica> {
     return this.#add(startMirror, options)
   }
 
   /** Starts a replica as a process. */
-  spawn({ clockAheadMs, ...options }: ReplicaOptions = {}): Promise<Replica<SpawnedMirror>> {
-    const variables = Object.entries(S3_ENV).map(([name, value]) => `${name}=${value}`)
+  spawn({ clockAheadMs, ...options }: TestReplicaOptions = {}): Promise<TestReplica<SpawnedMirror>> {
+    const variables = Object.entries(TEST_AWS_ENV).map(([name, value]) => `${name}=${value}`)
     const clock = clockAheadMs === undefined ? [] : ['--import', shiftedClock(clockAheadMs)]
-    return this.#add(spawnMirror, { program: ['env', ...variables, process.execPath, ...clock, MAIN], ...options })
+    return this.#add(spawnMirror, {
+      program: ['env', ...variables, process.execPath, ...clock, PROGRAM_ENTRY_POINT],
+      ...options,
+    })
   }
 
   /** The names of the objects below a prefix. */
@@ -93,22 +96,28 @@ export class TestFleet implements AsyncDisposable {
   }
 
   async #add<Mirror extends TestMirror>(
-    start: (options: MirrorOptions) => Promise<Mirror>,
-    options: ReplicaOptions,
-  ): Promise<Replica<Mirror>> {
-    const link = this.#started.use(await openBucketLink(this.#s3.port))
+    start: (options: TestMirrorOptions) => Promise<Mirror>,
+    options: TestReplicaOptions,
+  ): Promise<TestReplica<Mirror>> {
+    const link = this.#started.use(await startBucketFaultProxy(this.#s3.port))
     link.fault = options.fault
-    const shared = { bucket: this.#prefix, endpoint: link.endpoint, key: KEY, syncEvery: '500ms', ...options.shared }
+    const shared = {
+      bucket: this.#prefix,
+      endpoint: link.endpoint,
+      key: FLEET_SHARED_KEY,
+      syncEvery: '500ms',
+      ...options.shared,
+    }
     const config = { listen: { port: 0, tls: 'off' }, shared, ...options.config }
     return Object.assign(this.#started.use(await start({ origin: this.origin, ...options, config })), { link })
   }
 }
 
 /** Publishes a version of {@link NET_MODULE} with this text in `main.tf`. */
-export function publishNet(origin: TestOrigin, version: string, text = `# ${version}\n`): void {
+export function publishNetModule(origin: TestOrigin, version: string, text = `# ${version}\n`): void {
   const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from(text) })))
-  origin.page(HOST, `/files/net-${version}.zip`, { status: 200, headers: {}, body })
-  origin.publishModule({ module: NET, version, location: `https://${HOST}/files/net-${version}.zip` })
+  origin.page(REGISTRY_HOST, `/files/net-${version}.zip`, { status: 200, headers: {}, body })
+  origin.publishModule({ module: NET_MODULE, version, location: `https://${REGISTRY_HOST}/files/net-${version}.zip` })
 }
 
 function shiftedClock(aheadMs: number): string {

@@ -1,24 +1,24 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import type { GitRepository } from '../../fixtures/git-source-fixture.ts'
-import { GitStage, itemOf, moveRelease, operate } from '../../fixtures/git-stage.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import type { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
+import { GitTestbed, getGitItemName, moveReleaseTag, runAdminCommand } from '../../fixtures/git-stage.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
-import { useEngine } from './fleet.suite.ts'
-import type { Replica, TestFleet } from './fleet-fixture.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
+import type { TestFleet, TestReplica } from './fleet-fixture.ts'
 
-const ITEM = itemOf('net')
-const RECORD = `git/${HOST}/git/acme/net.json`
+const ITEM = getGitItemName('net')
+const RECORD = `git/${REGISTRY_HOST}/git/acme/net.json`
 const SEALED = { mode: 'sealed' }
 
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 let fleet: TestFleet
-let stage: GitStage
-let repository: GitRepository
+let stage: GitTestbed
+let repository: TestGitRepository
 
-function start(config = {}): Promise<Replica> {
+function start(config = {}): Promise<TestReplica> {
   return fleet.start(stage.options(config))
 }
 
@@ -29,14 +29,14 @@ function clone(replica: TestMirror, tag = 'v1.0.0'): Promise<string> {
 }
 
 async function run(replica: TestMirror, ...args: string[]): Promise<void> {
-  const { code, stdout, stderr } = await operate(replica, ...args)
+  const { code, stdout, stderr } = await runAdminCommand(replica, ...args)
   expect(code, stdout + stderr).toBe(0)
 }
 
-describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', () => {
+describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet', () => {
   beforeEach(async () => {
     fleet = await openFleet()
-    stage = await GitStage.open()
+    stage = await GitTestbed.open()
     repository = await stage.publish('net')
   })
   afterEach(async () => {
@@ -47,9 +47,11 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
   test('a replica without a clone lists and exports a repository, and the size limit evicts it', async () => {
     const [holder, empty] = await Promise.all([start(), start(SEALED)])
     await clone(holder)
-    const listed = async () => (await askAdmin(empty, '/repositories?scope=fleet')).json.items
+    const listed = async () => (await requestAdmin(empty, '/repositories?scope=fleet')).json.items
     await expect.poll(listed).toMatchObject([{ item: ITEM, releaseTags: 1 }])
-    expect((await operate(empty, 'export', `${empty.directory}/git.tar`, ITEM)).stdout).toContain('exported 1 item')
+    expect((await runAdminCommand(empty, 'export', `${empty.directory}/git.tar`, ITEM)).stdout).toContain(
+      'exported 1 item',
+    )
     await run(holder, 'import', `${empty.directory}/git.tar`)
     await fleet.start({ ...stage.options(), shared: { maxSize: '1B', syncEvery: '20ms' } })
     await expect.poll(() => fleet.objects('blobs/')).toEqual([])
@@ -59,7 +61,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
   test('a replica without a clone sees that a repository was imported again, and can purge it', async () => {
     const [holder, empty] = await Promise.all([start(), start(SEALED)])
     const purge = async (dryRun: boolean) =>
-      (await askAdmin(empty, '/purge', { method: 'POST', body: { prefix: ITEM, dryRun } })).json
+      (await requestAdmin(empty, '/purge', { method: 'POST', body: { prefix: ITEM, dryRun } })).json
     await run(holder, 'warm', ITEM)
     await run(holder, 'export', `${holder.directory}/git.tar`)
     const [before] = (await purge(true)).items
@@ -67,14 +69,14 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     const [after] = (await purge(true)).items
     expect(Date.parse(after.unusedSince)).toBeGreaterThan(Date.parse(before.unusedSince))
     expect((await purge(false)).removed).toEqual([ITEM])
-    await expect.poll(async () => (await askAdmin(holder, '/repositories')).json.items).toEqual([])
+    await expect.poll(async () => (await requestAdmin(holder, '/repositories')).json.items).toEqual([])
   })
 
   test('a repository that is pinned during its purge at another replica goes back into the bucket', async () => {
     const holder = await fleet.start({ ...stage.options(), shared: { syncEvery: '1h' } })
     await run(holder, 'warm', ITEM)
     await run(await start(), 'purge', ITEM, '--yes')
-    await askAdmin(holder, '/pins/late', { method: 'PUT', body: { items: [ITEM] } })
+    await requestAdmin(holder, '/pins/late', { method: 'PUT', body: { items: [ITEM] } })
     stage.origin.fault({}, { status: 500 })
     expect(await clone(holder)).toBe('# one')
     const fresh = await start(SEALED)
@@ -87,7 +89,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     repository.git('checkout', '--quiet', '-b', 'fix')
     const commit = await repository.commit({ 'main.tf': '# fix' })
     repository.git('checkout', '--quiet', 'main')
-    const { id } = JSON.parse((await operate(first, 'warm', '--module', `${ITEM}?ref=fix`, '--json')).stdout)
+    const { id } = JSON.parse((await runAdminCommand(first, 'warm', '--module', `${ITEM}?ref=fix`, '--json')).stdout)
     await run(second, 'pin', 'set', 'infra', '--job', id)
     repository.git('branch', '-D', 'fix')
     repository.git('-c', 'gc.reflogExpire=now', 'gc', '--quiet', '--prune=now')
@@ -111,7 +113,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     }
     const late = clone(second)
     await arrived.promise
-    await moveRelease(repository)
+    await moveReleaseTag(repository)
     expect(await clone(first)).toBe('# moved')
     released.resolve(undefined)
     expect(await late).toBe('# moved')
@@ -125,9 +127,10 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     async ({ failures }) => {
       const [first, second] = await Promise.all([start(), start()])
       await clone(first)
-      await moveRelease(repository)
+      await moveReleaseTag(repository)
       let failed = 0
-      second.link.fault = (request) => (request.startsWith(`LIST git/${HOST}`) && failed++ < failures ? 503 : undefined)
+      second.link.fault = (request) =>
+        request.startsWith(`LIST git/${REGISTRY_HOST}`) && failed++ < failures ? 503 : undefined
       stage.origin.serveGit('acme/Net', repository)
       expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
       expect(await fleet.objects('git/')).toEqual([RECORD])
@@ -139,10 +142,10 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     const online = await start()
     await run(online, 'warm', ITEM)
     stage.origin.serveGit('acme/moved', repository)
-    const redirect = `https://${HOST}/git/acme/moved.git/info/refs?service=git-upload-pack`
+    const redirect = `https://${REGISTRY_HOST}/git/acme/moved.git/info/refs?service=git-upload-pack`
     using _moved = stage.origin.fault({ kind: 'git', when: ({ url }) => url.includes('/net.git') }, { redirect })
     await run(online, 'refresh', ITEM)
-    const sealed = await start({ ...SEALED, policy: { git: { exclude: [`${HOST}/git/acme/moved`] } } })
+    const sealed = await start({ ...SEALED, policy: { git: { exclude: [`${REGISTRY_HOST}/git/acme/moved`] } } })
     expect(await clone(sealed)).toContain('does not serve')
   })
 
@@ -174,16 +177,16 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
   test('purging a fork keeps the git bundle that it shares with another repository', async () => {
     const replica = await start()
     stage.origin.serveGit('acme/fork', repository)
-    await run(replica, 'warm', ITEM, itemOf('fork'))
+    await run(replica, 'warm', ITEM, getGitItemName('fork'))
     expect(await fleet.objects('blobs/')).toHaveLength(1)
-    await run(replica, 'purge', itemOf('fork'), '--yes')
+    await run(replica, 'purge', getGitItemName('fork'), '--yes')
     expect(await clone(await start(SEALED))).toBe('# one')
   })
 
   test("all replicas serve a moved tag's old commit until an operator accepts the change", async () => {
     const [one, other, sealed] = await Promise.all([start(), start(), start(SEALED)])
     await run(one, 'warm', ITEM)
-    await moveRelease(repository)
+    await moveReleaseTag(repository)
     expect([await clone(other), await clone(sealed)]).toEqual(['# one', '# one'])
     await run(one, 'refresh', ITEM, 'v1.0.0', '--accept')
     for (const replica of [other, sealed]) await expect.poll(() => clone(replica)).toBe('# moved')
@@ -193,11 +196,11 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
   test('a repository purge at a replica without a clone reaches all replicas, even after a disconnection', async () => {
     const [empty, one, away] = await Promise.all([start(), start(), start()])
     for (const replica of [one, away]) await run(replica, 'warm', ITEM)
-    await moveRelease(repository)
+    await moveReleaseTag(repository)
     const purged = (replica: TestMirror) =>
-      expect.poll(async () => (await askAdmin(replica, '/repositories')).json.items).toEqual([])
+      expect.poll(async () => (await requestAdmin(replica, '/repositories')).json.items).toEqual([])
     await run(one, 'pin', 'set', 'kept', ITEM)
-    expect((await operate(empty, 'purge', ITEM, '--yes')).stdout).toContain('1 kept')
+    expect((await runAdminCommand(empty, 'purge', ITEM, '--yes')).stdout).toContain('1 kept')
     await run(one, 'pin', 'delete', 'kept')
     away.link.fault = () => 403
     await run(empty, 'purge', ITEM, '--yes')
@@ -235,7 +238,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
   test("a replica keeps serving a tag's commit if its bucket record is unreachable, altered or deleted", async () => {
     const [one, fresh] = await Promise.all([start(), start()])
     await run(one, 'warm', ITEM)
-    const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveRelease(repository)]
+    const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveReleaseTag(repository)]
     one.link.fault = () => 503
     expect(await clone(one)).toBe('# one')
     one.link.fault = undefined

@@ -6,10 +6,14 @@ import { buffer } from 'node:stream/consumers'
 const PAGE_SIZE = 20
 
 /** How a server deviates from plain S3. It may change the request, or respond to it and return the response. */
-export type Quirk = (request: IncomingMessage, response: ServerResponse, body: Buffer) => ServerResponse | undefined
+export type S3ServerQuirk = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  body: Buffer,
+) => ServerResponse | undefined
 
 /** The part of S3 that a fleet uses, in memory, for one bucket. It checks no signatures. */
-export function createMemoryS3(bucket: string, quirk?: Quirk): RequestListener {
+export function createMemoryS3(bucket: string, quirk?: S3ServerQuirk): RequestListener {
   const objects = new Map<string, { body: Buffer; etag: string; at: Date }>()
   const uploads = new Map<string, Buffer[]>()
 

@@ -1,3 +1,3 @@
-import { describeFleet } from './fleet.suite.ts'
+import { describeFleetOnS3Server } from './fleet.suite.ts'
 
-describeFleet('minio')
+describeFleetOnS3Server('minio')

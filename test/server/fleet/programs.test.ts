@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { SITES, startReleaseSite } from '../../fixtures/release-site.ts'
-import { useEngine } from './fleet.suite.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { RELEASE_SITE_PATHS, startReleaseSite } from '../../fixtures/release-site.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
 
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 
 test('a sealed replica serves and purges a shared Terragrunt release, which exports omit if programs are off', async () => {
   await using fleet = await openFleet()
@@ -13,16 +13,18 @@ test('a sealed replica serves and purges a shared Terragrunt release, which expo
   const online = await fleet.start({ config: { programs } })
   const sealed = await fleet.start({ config: { programs, mode: 'sealed' } })
   expect((await online.request(release.archive)).status).toBe(200)
-  await expect.poll(async () => (await sealed.request(SITES.terragrunt)).body.toString()).toContain('"v1.0.6/"')
+  await expect
+    .poll(async () => (await sealed.request(RELEASE_SITE_PATHS.terragrunt)).body.toString())
+    .toContain('"v1.0.6/"')
   for (const path of [release.sums, release.signature, release.archive])
     await expect.poll(async () => (await sealed.request(path)).body).toEqual(site.files.get(path))
-  const { headers } = await askAdmin(await fleet.start(), '/export')
+  const { headers } = await requestAdmin(await fleet.start(), '/export')
   expect(headers['terramirror-items']).toBe('0')
   expect(decodeURIComponent(String(headers['terramirror-warning']))).toMatch(/terragrunt 1\.0\.6 \w+ is left out/)
-  const purge = async (body: object) => (await askAdmin(sealed, '/purge', { method: 'POST', body })).json.removed
-  await askAdmin(sealed, '/pins/tools', { method: 'PUT', body: { items: ['terragrunt@1.0.6'] } })
+  const purge = async (body: object) => (await requestAdmin(sealed, '/purge', { method: 'POST', body })).json.removed
+  await requestAdmin(sealed, '/pins/tools', { method: 'PUT', body: { items: ['terragrunt@1.0.6'] } })
   expect(await purge({ prefix: 'terragrunt' })).toEqual([])
-  await askAdmin(sealed, '/pins/tools', { method: 'DELETE' })
+  await requestAdmin(sealed, '/pins/tools', { method: 'DELETE' })
   expect(await purge({ prefix: 'terragrunt' })).toEqual([expect.stringContaining('terragrunt 1.0.6')])
   expect((await sealed.request(release.archive)).status).toBe(404)
 })

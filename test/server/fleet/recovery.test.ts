@@ -1,48 +1,57 @@
 import { expect, test } from 'vitest'
-import { blobName } from '../../../src/server/store/bucket/bucket-blobs.ts'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { useEngine } from './fleet.suite.ts'
-import { cachedAt, cacheWidget, download, jobEnd, NEVER, operate, publishWidget, statedDigest } from './fleet-client.ts'
-import { WIDGET } from './fleet-fixture.ts'
+import { blobObjectName } from '../../../src/server/store/bucket/bucket-blobs.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
+import {
+  cacheWidgetInBucket,
+  downloadWidgetProvider,
+  expectAdminSuccess,
+  fetchDeclaredDigest,
+  listLocallyCachedItems,
+  NEVER_SETTLES,
+  publishWidgetProvider,
+  waitForFinishedJob,
+} from './fleet-client.ts'
+import { WIDGET_PROVIDER } from './fleet-fixture.ts'
 
-const openFleet = useEngine('memory')
-const PURGE = `/packages/${HOST}/${WIDGET}`
+const openFleet = useFleetS3Server('memory')
+const PURGE = `/packages/${REGISTRY_HOST}/${WIDGET_PROVIDER}`
 
 test("a version list includes versions cached by another replica, even if the origin's list lacks them", async () => {
   await using fleet = await openFleet()
   const [a, b] = [await fleet.start(), await fleet.start()]
-  const listed = async () => Object.keys((await b.index(WIDGET)).json().versions)
-  await cacheWidget(fleet, a, '1.0.0')
+  const listed = async () => Object.keys((await b.index(WIDGET_PROVIDER)).json().versions)
+  await cacheWidgetInBucket(fleet, a, '1.0.0')
   expect(await listed()).toEqual(['1.0.0'])
-  await cacheWidget(fleet, a, '2.0.0')
+  await cacheWidgetInBucket(fleet, a, '2.0.0')
   await expect.poll(listed).toEqual(['1.0.0', '2.0.0'])
-  fleet.origin.withdraw(WIDGET, '1.0.0')
-  await operate(b, 'POST /refresh', { address: `${HOST}/${WIDGET}` })
+  fleet.origin.withdraw(WIDGET_PROVIDER, '1.0.0')
+  await expectAdminSuccess(b, 'POST /refresh', { address: `${REGISTRY_HOST}/${WIDGET_PROVIDER}` })
   await expect.poll(listed).toEqual(['1.0.0', '2.0.0'])
 })
 
 test("metadata keeps a republished version's frozen digest, even if the first bucket read fails", async () => {
   await using fleet = await openFleet()
-  const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
-  await publishWidget(fleet.origin, '1.0.0')
+  const digest = await cacheWidgetInBucket(fleet, await fleet.start(), '1.0.0')
+  await publishWidgetProvider(fleet.origin, '1.0.0')
   const replica = await fleet.start()
   let failures = 2
   replica.link.fault = (request) => (request.startsWith('GET releases') && failures-- > 0 ? 503 : undefined)
-  expect(await statedDigest(replica, '1.0.0')).toBe(digest)
+  expect(await fetchDeclaredDigest(replica, '1.0.0')).toBe(digest)
 })
 
 test('verify replaces a truncated archive in the bucket, and fails if its replica stops', async () => {
   await using fleet = await openFleet()
   const owner = await fleet.start()
-  const blob = blobName(await cacheWidget(fleet, owner, '1.0.0'))
+  const blob = blobObjectName(await cacheWidgetInBucket(fleet, owner, '1.0.0'))
   await fleet.overwrite(blob, 'short')
-  await jobEnd(owner, (await operate(owner, 'POST /verify', { repair: true })).id)
+  await waitForFinishedJob(owner, (await expectAdminSuccess(owner, 'POST /verify', { repair: true })).id)
   expect(await fleet.read(blob)).toMatch(/^PK/)
-  owner.link.fault = (request) => (request.startsWith('HEAD blobs') ? NEVER : undefined)
-  const { id } = await operate(owner, 'POST /verify', { repair: true })
+  owner.link.fault = (request) => (request.startsWith('HEAD blobs') ? NEVER_SETTLES : undefined)
+  const { id } = await expectAdminSuccess(owner, 'POST /verify', { repair: true })
   await owner[Symbol.asyncDispose]()
-  expect(await jobEnd(await fleet.start(), id)).toMatchObject({
+  expect(await waitForFinishedJob(await fleet.start(), id)).toMatchObject({
     state: 'failed',
     reason: expect.stringContaining('run verify'),
   })
@@ -51,21 +60,21 @@ test('verify replaces a truncated archive in the bucket, and fails if its replic
 test('a damaged pin set blocks a purge, and a replica with a copy restores the set and keeps its items', async () => {
   await using fleet = await openFleet()
   const holder = await fleet.start({ shared: { syncEvery: '1h' } })
-  await cacheWidget(fleet, holder, '1.0.0')
-  await operate(holder, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })
+  await cacheWidgetInBucket(fleet, holder, '1.0.0')
+  await expectAdminSuccess(holder, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] })
   await fleet.overwrite('pins/base.json', '{}')
   const fresh = await fleet.start()
-  expect((await askAdmin(fresh, PURGE, { method: 'DELETE' })).json.code).toBe('BUCKET_RECORD_INVALID')
+  expect((await requestAdmin(fresh, PURGE, { method: 'DELETE' })).json.code).toBe('BUCKET_RECORD_INVALID')
   await fleet.bucket.delete('pins/base.json')
-  await operate(fresh, `DELETE ${PURGE}?forget=true`)
-  expect((await operate(holder, `DELETE ${PURGE}`)).pinned).toHaveLength(1)
-  await expect.poll(async () => (await operate(fresh, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
+  await expectAdminSuccess(fresh, `DELETE ${PURGE}?forget=true`)
+  expect((await expectAdminSuccess(holder, `DELETE ${PURGE}`)).pinned).toHaveLength(1)
+  await expect.poll(async () => (await expectAdminSuccess(fresh, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
 })
 
 test('a running replica fills an emptied bucket again', async () => {
   await using fleet = await openFleet()
   const replica = await fleet.start()
-  await cacheWidget(fleet, replica, '1.0.0')
+  await cacheWidgetInBucket(fleet, replica, '1.0.0')
   const names = await fleet.objects()
   for (const name of [...names.filter((each) => each !== 'changes.json'), 'changes.json'])
     await fleet.bucket.delete(name)
@@ -75,22 +84,22 @@ test('a running replica fills an emptied bucket again', async () => {
 test('a failed upload to the bucket is retried when the version is used after a restart', async () => {
   await using fleet = await openFleet()
   const replica = await fleet.start({ fault: (request) => (request.startsWith('PUT blobs') ? 403 : undefined) })
-  const digest = await publishWidget(fleet.origin, '1.0.0')
-  await download(replica, '1.0.0')
+  const digest = await publishWidgetProvider(fleet.origin, '1.0.0')
+  await downloadWidgetProvider(replica, '1.0.0')
   await replica.restart()
   replica.link.fault = undefined
-  await statedDigest(replica, '1.0.0')
-  await expect.poll(() => fleet.objects('blobs/')).toEqual([blobName(digest)])
+  await fetchDeclaredDigest(replica, '1.0.0')
+  await expect.poll(() => fleet.objects('blobs/')).toEqual([blobObjectName(digest)])
 })
 
 test('a purge reaches the other replicas even if announcing its completion fails', async () => {
   await using fleet = await openFleet()
   const [holder, other] = [await fleet.start(), await fleet.start()]
-  await cacheWidget(fleet, holder, '1.0.0')
+  await cacheWidgetInBucket(fleet, holder, '1.0.0')
   let announcements = 0
   other.link.fault = (request) => (request === 'PUT changes.json' && ++announcements > 1 ? 503 : undefined)
-  await operate(other, `DELETE ${PURGE}`)
-  await expect.poll(() => cachedAt(holder)).toEqual([])
+  await expectAdminSuccess(other, `DELETE ${PURGE}`)
+  await expect.poll(() => listLocallyCachedItems(holder)).toEqual([])
   other.link.fault = undefined
   await expect.poll(() => fleet.read('changes.json')).toContain('"end"')
 })
@@ -98,7 +107,7 @@ test('a purge reaches the other replicas even if announcing its completion fails
 test('an idle replica only polls the change feed, even after jobs and pin changes', async () => {
   await using fleet = await openFleet()
   const replica = await fleet.start({ shared: { syncEvery: '200ms' } })
-  await operate(replica, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })
-  await jobEnd(replica, (await operate(replica, 'POST /verify', {})).id)
+  await expectAdminSuccess(replica, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] })
+  await waitForFinishedJob(replica, (await expectAdminSuccess(replica, 'POST /verify', {})).id)
   await expect.poll(() => replica.link.requests.slice(-6)).toEqual(Array(6).fill('HEAD changes.json'))
 })

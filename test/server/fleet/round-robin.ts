@@ -1,11 +1,11 @@
 import { request } from 'node:http'
 import { pipeline } from 'node:stream'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { startTlsFront } from '../../fixtures/tls-front.ts'
-import { serveLocally } from './s3-server.ts'
+import { startReverseProxy } from '../../fixtures/tls-front.ts'
+import { startLoopbackHttpServer } from './s3-server.ts'
 
 /** A load balancer that terminates TLS. */
-export interface RoundRobin extends AsyncDisposable {
+export interface RoundRobinBalancer extends AsyncDisposable {
   readonly url: string
   readonly caPem: string
   /** The balancer without TLS. */
@@ -19,10 +19,10 @@ export interface RoundRobin extends AsyncDisposable {
 }
 
 /** Sends every single request to the next replica, and never repeats one. The caller disposes of it. */
-export async function startRoundRobin(replicas: TestMirror[]): Promise<RoundRobin> {
+export async function startRoundRobinBalancer(replicas: TestMirror[]): Promise<RoundRobinBalancer> {
   const waiting = new Map<unknown, TestMirror>()
   let turn = 0
-  const server = await serveLocally(async ({ url: path = '', method, headers }, outgoing) => {
+  const server = await startLoopbackHttpServer(async ({ url: path = '', method, headers }, outgoing) => {
     await balancer.beforeRequest?.(path)
     const replica = balancer.replicas[turn++ % balancer.replicas.length] as TestMirror
     waiting.set(outgoing, replica)
@@ -34,8 +34,8 @@ export async function startRoundRobin(replicas: TestMirror[]): Promise<RoundRobi
     passed.on('error', () => waiting.delete(outgoing.destroy())).end()
   })
   const plainUrl = `http://127.0.0.1:${server.port}/`
-  const proxy = await startTlsFront({ prefix: '', target: plainUrl })
-  const balancer: RoundRobin = {
+  const proxy = await startReverseProxy({ prefix: '', target: plainUrl })
+  const balancer: RoundRobinBalancer = {
     url: proxy.url.replace('localhost', '127.0.0.1'),
     caPem: proxy.caPem,
     plainUrl,

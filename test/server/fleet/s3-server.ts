@@ -13,10 +13,10 @@ import { hasPrograms } from '../../prerequisites.ts'
 import { createMemoryS3 } from './memory-s3.ts'
 
 /** The one bucket of every server. Tests use prefixes. */
-export const BUCKET = 'fleet'
+export const TEST_BUCKET_NAME = 'fleet'
 
 /** With these variables, the SDK reads none of the user's files and queries no metadata service. */
-export const S3_ENV = {
+export const TEST_AWS_ENV = {
   AWS_ACCESS_KEY_ID: 'test-access',
   AWS_SECRET_ACCESS_KEY: 'test-secret-of-the-bucket',
   AWS_SESSION_TOKEN: '',
@@ -27,28 +27,28 @@ export const S3_ENV = {
   AWS_SHARED_CREDENTIALS_FILE: '/dev/null',
 }
 // For mirrors inside this process.
-Object.assign(process.env, S3_ENV)
+Object.assign(process.env, TEST_AWS_ENV)
 
 /** The kinds of servers: one in memory, or the name of a real program. */
-export type Engine = 'memory' | 'minio' | 'weed'
+export type S3ServerKind = 'memory' | 'minio' | 'weed'
 
 /** A server on 127.0.0.1. */
-export interface LocalServer extends AsyncDisposable {
+export interface LoopbackServer extends AsyncDisposable {
   readonly port: number
 }
 
 /** False if the program is not installed. */
-export function hasEngine(engine: Engine): boolean {
+export function isS3ServerAvailable(engine: S3ServerKind): boolean {
   return engine === 'memory' || hasPrograms(engine)
 }
 
 /** Starts an S3 server with the bucket {@link TEST_BUCKET_NAME}. The caller disposes of it. */
-export async function startS3(engine: Engine): Promise<LocalServer> {
-  return await (engine === 'memory' ? serveLocally(createMemoryS3(BUCKET)) : startProgram(engine))
+export async function startS3Server(engine: S3ServerKind): Promise<LoopbackServer> {
+  return await (engine === 'memory' ? startLoopbackHttpServer(createMemoryS3(TEST_BUCKET_NAME)) : startProgram(engine))
 }
 
 /** Serves plain HTTP on any free port. */
-export async function serveLocally(listener: RequestListener): Promise<LocalServer> {
+export async function startLoopbackHttpServer(listener: RequestListener): Promise<LoopbackServer> {
   const server = createServer({ keepAliveTimeout: 600_000 }, listener).listen(0, '127.0.0.1')
   await once(server, 'listening')
   return {
@@ -60,7 +60,7 @@ export async function serveLocally(listener: RequestListener): Promise<LocalServ
   }
 }
 
-async function startProgram(engine: 'minio' | 'weed'): Promise<LocalServer> {
+async function startProgram(engine: 'minio' | 'weed'): Promise<LoopbackServer> {
   await using started = new AsyncDisposableStack()
   const directory = await mkdtemp(join(tmpdir(), 'test-s3-'))
   started.defer(() => rm(directory, { recursive: true, force: true }))
@@ -74,9 +74,12 @@ async function startProgram(engine: 'minio' | 'weed'): Promise<LocalServer> {
     engine === 'minio'
       ? ['--address', `127.0.0.1:${port}`, '--quiet', join(directory, 'data')]
       : seaweedOptions(directory, ports)
-  const minio = { MINIO_ROOT_USER: S3_ENV.AWS_ACCESS_KEY_ID, MINIO_ROOT_PASSWORD: S3_ENV.AWS_SECRET_ACCESS_KEY }
+  const minio = {
+    MINIO_ROOT_USER: TEST_AWS_ENV.AWS_ACCESS_KEY_ID,
+    MINIO_ROOT_PASSWORD: TEST_AWS_ENV.AWS_SECRET_ACCESS_KEY,
+  }
   const quiet = { MINIO_UPDATE: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_BROWSER: 'off' }
-  const env = { ...S3_ENV, ...minio, ...quiet, HOME: directory, TMPDIR: directory }
+  const env = { ...TEST_AWS_ENV, ...minio, ...quiet, HOME: directory, TMPDIR: directory }
   const child = spawn(findPrograms(engine)[0] ?? engine, ['server', ...args], {
     cwd: directory,
     env,
@@ -108,9 +111,9 @@ function seaweedOptions(directory: string, ports: readonly number[]): string[] {
 async function createBucket(port: number): Promise<boolean> {
   const client = new S3Client({ endpoint: `http://127.0.0.1:${port}`, forcePathStyle: true, maxAttempts: 1 })
   const limit = { abortSignal: AbortSignal.timeout(10_000) }
-  await client.send(new CreateBucketCommand({ Bucket: BUCKET }), limit).catch(() => undefined)
+  await client.send(new CreateBucketCommand({ Bucket: TEST_BUCKET_NAME }), limit).catch(() => undefined)
   const put = await client
-    .send(new PutObjectCommand({ Bucket: BUCKET, Key: 'ready', Body: 'yes' }), limit)
+    .send(new PutObjectCommand({ Bucket: TEST_BUCKET_NAME, Key: 'ready', Body: 'yes' }), limit)
     .catch(() => undefined)
   client.destroy()
   return put !== undefined

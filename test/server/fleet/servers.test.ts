@@ -6,14 +6,14 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { dialEither } from '../../../src/server/startup/bucket-location.ts'
+import { dialWithFallback } from '../../../src/server/startup/bucket-location.ts'
 import { openS3Bucket } from '../../../src/server/store/bucket/s3-bucket.ts'
-import { startProxy, startSocksProxy } from '../../fixtures/proxy-fixture.ts'
-import { startTlsFront } from '../../fixtures/tls-front.ts'
-import { cacheWidget, download, NEVER } from './fleet-client.ts'
+import { startForwardProxy, startSocksProxy } from '../../fixtures/proxy-fixture.ts'
+import { startReverseProxy } from '../../fixtures/tls-front.ts'
+import { cacheWidgetInBucket, downloadWidgetProvider, NEVER_SETTLES } from './fleet-client.ts'
 import { TestFleet } from './fleet-fixture.ts'
-import { createMemoryS3, type Quirk, sendS3Error } from './memory-s3.ts'
-import { BUCKET, S3_ENV, serveLocally } from './s3-server.ts'
+import { createMemoryS3, type S3ServerQuirk, sendS3Error } from './memory-s3.ts'
+import { startLoopbackHttpServer, TEST_AWS_ENV, TEST_BUCKET_NAME } from './s3-server.ts'
 
 afterEach(() => void vi.unstubAllEnvs())
 
@@ -27,7 +27,7 @@ async function writeTemporary(text: string): Promise<string> {
   return join(directory, 'file')
 }
 
-function oneWriteASecond(): Quirk {
+function oneWriteASecond(): S3ServerQuirk {
   const written = new Map<string | undefined, number>()
   return (request, response) => {
     if (!createsObject(request)) return undefined
@@ -37,7 +37,7 @@ function oneWriteASecond(): Quirk {
   }
 }
 
-test.each<{ server: string; quirk: Quirk; shared?: Record<string, unknown> }>([
+test.each<{ server: string; quirk: S3ServerQuirk; shared?: Record<string, unknown> }>([
   {
     server: 'matches ETags only without quotes',
     quirk: ({ headers }, response) => {
@@ -64,15 +64,17 @@ test.each<{ server: string; quirk: Quirk; shared?: Record<string, unknown> }>([
     },
   },
 ])('replicas share small and multipart archives through an S3 server that $server', async ({ quirk, shared = {} }) => {
-  await using s3 = await serveLocally(createMemoryS3(BUCKET, quirk))
+  await using s3 = await startLoopbackHttpServer(createMemoryS3(TEST_BUCKET_NAME, quirk))
   await using fleet = await TestFleet.open(s3)
   const writer = await fleet.start({ shared })
   const digests = [
-    await cacheWidget(fleet, writer, '1.0.0'),
-    await cacheWidget(fleet, writer, '2.0.0', { archiveBytes: 9_000_000 }),
+    await cacheWidgetInBucket(fleet, writer, '1.0.0'),
+    await cacheWidgetInBucket(fleet, writer, '2.0.0', { archiveBytes: 9_000_000 }),
   ]
   const reader = await fleet.start({ shared, config: { mode: 'sealed' } })
-  expect([await download(reader, '1.0.0'), await download(reader, '2.0.0')]).toEqual(digests)
+  expect([await downloadWidgetProvider(reader, '1.0.0'), await downloadWidgetProvider(reader, '2.0.0')]).toEqual(
+    digests,
+  )
   expect(writer.logText).not.toContain('uploading it whole')
 })
 
@@ -88,9 +90,9 @@ test.each([
 ])(
   "the S3 error %i %s is reported with the server's text and a remedy, without credentials",
   async (status, code, text, outcome, remedy) => {
-    const quoted = `${text} for ${S3_ENV.AWS_ACCESS_KEY_ID}`
-    await using s3 = await serveLocally((_, response) => sendS3Error(response, status, code, quoted))
-    using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
+    const quoted = `${text} for ${TEST_AWS_ENV.AWS_ACCESS_KEY_ID}`
+    await using s3 = await startLoopbackHttpServer((_, response) => sendS3Error(response, status, code, quoted))
+    using bucket = openS3Bucket({ bucket: TEST_BUCKET_NAME, endpoint: `http://127.0.0.1:${s3.port}` })
     await expect(bucket.write('a', '', { replaces: undefined })).rejects.toMatchObject({
       code: `BUCKET_${outcome}`,
       message: expect.stringMatching(`${status} ${code}: ${text} for \\[redacted\\].*${remedy}`),
@@ -108,18 +110,18 @@ test.each([
   async ({ env, profile = '', region }) => {
     const variables = { AWS_REGION: '', AWS_DEFAULT_REGION: '', AWS_CONFIG_FILE: await writeTemporary(profile), ...env }
     for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value)
-    await using s3 = await serveLocally(({ headers }, response) => response.end(headers.authorization))
-    using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
+    await using s3 = await startLoopbackHttpServer(({ headers }, response) => response.end(headers.authorization))
+    using bucket = openS3Bucket({ bucket: TEST_BUCKET_NAME, endpoint: `http://127.0.0.1:${s3.port}` })
     expect((await bucket.read('a'))?.text).toContain(`/${region}/s3/`)
   },
 )
 
 test('connections to the bucket trust the CA in AWS_CA_BUNDLE', async () => {
-  await using s3 = await serveLocally(createMemoryS3(BUCKET))
+  await using s3 = await startLoopbackHttpServer(createMemoryS3(TEST_BUCKET_NAME))
   await using fleet = await TestFleet.open(s3)
-  await using proxy = await startTlsFront({ prefix: '', target: `http://127.0.0.1:${s3.port}` })
+  await using proxy = await startReverseProxy({ prefix: '', target: `http://127.0.0.1:${s3.port}` })
   vi.stubEnv('AWS_CA_BUNDLE', await writeTemporary(proxy.caPem))
-  await cacheWidget(fleet, await fleet.start({ shared: { endpoint: proxy.url } }), '1.0.0')
+  await cacheWidgetInBucket(fleet, await fleet.start({ shared: { endpoint: proxy.url } }), '1.0.0')
 })
 
 describe('AWS web identity credentials', () => {
@@ -136,17 +138,17 @@ describe('AWS web identity credentials', () => {
   }
 
   test.each([
-    { scheme: 'http', start: startProxy },
+    { scheme: 'http', start: startForwardProxy },
     { scheme: 'socks5', start: startSocksProxy },
   ])('STS and a virtual-hosted bucket are reached through a $scheme proxy', async ({ scheme, start }) => {
-    const quirk: Quirk = (request, response, body) => {
+    const quirk: S3ServerQuirk = (request, response, body) => {
       const { host, authorization = '' } = request.headers
       if (host === 'sts.acme.test') return response.end(String(body).includes(TOKEN) ? GRANT : '')
-      if (host === `${BUCKET}.s3.acme.test` && authorization.includes('from-sts'))
-        request.url = `/${BUCKET}${request.url}`
+      if (host === `${TEST_BUCKET_NAME}.s3.acme.test` && authorization.includes('from-sts'))
+        request.url = `/${TEST_BUCKET_NAME}${request.url}`
       return undefined
     }
-    await using s3 = await serveLocally(createMemoryS3(BUCKET, quirk))
+    await using s3 = await startLoopbackHttpServer(createMemoryS3(TEST_BUCKET_NAME, quirk))
     await using proxy = await start(s3.port)
     await using fleet = await TestFleet.open(s3)
     // Makes the fixture's own client load the credentials from the environment before they change.
@@ -156,7 +158,7 @@ describe('AWS web identity credentials', () => {
       shared: { endpoint: 'http://s3.acme.test', addressingStyle: 'virtual', useProxy: 'always' },
       config: { upstream: { proxy: `${scheme}://127.0.0.1:${proxy.port}` } },
     })
-    await cacheWidget(fleet, replica, '1.0.0')
+    await cacheWidgetInBucket(fleet, replica, '1.0.0')
   })
 
   test.each([
@@ -166,10 +168,10 @@ describe('AWS web identity credentials', () => {
     [400, 'IDPCommunicationError', 'UNAVAILABLE', 'try again'],
   ])('the STS error %i %s is reported as a failure to get credentials', async (status, code, outcome, remedy) => {
     const error = `<ErrorResponse><Error><Code>${code}</Code><Message>no role for ${TOKEN}</Message></Error></ErrorResponse>`
-    await using sts = await serveLocally((_, response) => response.writeHead(status).end(error))
+    await using sts = await startLoopbackHttpServer((_, response) => response.writeHead(status).end(error))
     const endpoint = `http://127.0.0.1:${sts.port}`
     await useWebIdentity(endpoint)
-    using bucket = openS3Bucket({ bucket: BUCKET, endpoint })
+    using bucket = openS3Bucket({ bucket: TEST_BUCKET_NAME, endpoint })
     await expect(bucket.read('a')).rejects.toMatchObject({
       code: `BUCKET_${outcome}`,
       message: expect.stringMatching(
@@ -180,25 +182,26 @@ describe('AWS web identity credentials', () => {
 })
 
 test('a direct connection is preferred, and the proxy is used if it fails or hangs', async () => {
-  await using server = await serveLocally(() => undefined)
+  await using server = await startLoopbackHttpServer(() => undefined)
   const socket = connect(server.port, '127.0.0.1')
   onTestFinished(() => void socket.destroy())
   await once(socket, 'connect')
   const [works, fails] = [vi.fn(async () => socket), (why: string) => () => Promise.reject(new Error(why))]
-  expect(await dialEither(works, works)).toBe(socket)
+  expect(await dialWithFallback(works, works)).toBe(socket)
   expect(works).toHaveBeenCalledOnce()
-  for (const direct of [fails('direct'), () => NEVER]) expect(await dialEither(direct, works)).toBe(socket)
-  await expect(dialEither(fails('direct'), fails('proxy'))).rejects.toThrow('proxy')
+  for (const direct of [fails('direct'), () => NEVER_SETTLES])
+    expect(await dialWithFallback(direct, works)).toBe(socket)
+  await expect(dialWithFallback(fails('direct'), fails('proxy'))).rejects.toThrow('proxy')
 })
 
 test('lists every object once on an S3 server without continuation tokens', async () => {
-  const withMarkers: Quirk = ({ url = '' }, response) => {
+  const withMarkers: S3ServerQuirk = ({ url = '' }, response) => {
     const marker = new URL(url, 'http://127.0.0.1').searchParams.get('marker') ?? ''
     const name = ['a', 'b', 'c'].find((each) => each > marker)
     const page = `<IsTruncated>${name !== 'c'}</IsTruncated><Contents><Key>${name}</Key></Contents>`
     return response.end(`<ListBucketResult>${page}</ListBucketResult>`)
   }
-  await using s3 = await serveLocally(createMemoryS3(BUCKET, withMarkers))
-  using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
+  await using s3 = await startLoopbackHttpServer(createMemoryS3(TEST_BUCKET_NAME, withMarkers))
+  using bucket = openS3Bucket({ bucket: TEST_BUCKET_NAME, endpoint: `http://127.0.0.1:${s3.port}` })
   expect(await Array.fromAsync(bucket.list(''), ({ name }) => name)).toEqual(['a', 'b', 'c'])
 })

@@ -1,27 +1,32 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { examine } from '../../../src/doctor/examination.ts'
+import { runDiagnostics } from '../../../src/doctor/examination.ts'
 import { spawnMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { fetchModule } from '../../fixtures/module-client.ts'
-import { type CommandRun, runCommand } from '../../fixtures/run-command.ts'
-import { startTlsFront } from '../../fixtures/tls-front.ts'
-import { runOnTerminal, terminalAvailable } from '../../operator/pseudo-terminal.ts'
-import { MAIN } from '../../programs.ts'
-import { useEngine } from './fleet.suite.ts'
-import { cachedAt, cacheWidget, download, publishWidget } from './fleet-client.ts'
-import { KEY, NET, publishNet, WIDGET } from './fleet-fixture.ts'
-import { S3_ENV } from './s3-server.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles } from '../../fixtures/module-client.ts'
+import { type CommandResult, runCommand } from '../../fixtures/run-command.ts'
+import { startReverseProxy } from '../../fixtures/tls-front.ts'
+import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../../operator/pseudo-terminal.ts'
+import { PROGRAM_ENTRY_POINT } from '../../programs.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
+import {
+  cacheWidgetInBucket,
+  downloadWidgetProvider,
+  listLocallyCachedItems,
+  publishWidgetProvider,
+} from './fleet-client.ts'
+import { FLEET_SHARED_KEY, NET_MODULE, publishNetModule, WIDGET_PROVIDER } from './fleet-fixture.ts'
+import { TEST_AWS_ENV } from './s3-server.ts'
 
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 const OTHER_KEY = 'another-key-of-at-least-32-characters'
 
 function adminOptions({ adminUrl, dataDir }: TestMirror): string[] {
   return ['--server', adminUrl, '--token-file', join(dataDir, 'state', 'admin-token')]
 }
 
-function run(mirror: TestMirror, ...args: string[]): Promise<CommandRun> {
+function run(mirror: TestMirror, ...args: string[]): Promise<CommandResult> {
   return runCommand([...args, ...adminOptions(mirror)])
 }
 
@@ -44,24 +49,26 @@ describe('replica startup', () => {
 
   test('a replica starts during a bucket outage, and checks the S3 server before writing a record', async () => {
     await using fleet = await openFleet()
-    const digest = await publishWidget(fleet.origin, '1.0.0')
+    const digest = await publishWidgetProvider(fleet.origin, '1.0.0')
     const replica = await fleet.start({ fault: () => 'reset' })
     replica.link.fault = () => 'unconditional'
-    expect(await download(replica, '1.0.0')).toBe('503 BUCKET_REFUSED')
+    expect(await downloadWidgetProvider(replica, '1.0.0')).toBe('503 BUCKET_REFUSED')
     replica.link.fault = undefined
-    expect(await download(replica, '1.0.0')).toBe(digest)
+    expect(await downloadWidgetProvider(replica, '1.0.0')).toBe(digest)
   })
 
   test('a replica trusts an HTTPS S3 server through shared.caFile, even for large uploads', async () => {
     await using fleet = await openFleet()
     const { link, directory } = await fleet.start()
-    await using proxy = await startTlsFront({ prefix: '', target: link.endpoint })
+    await using proxy = await startReverseProxy({ prefix: '', target: link.endpoint })
     const [endpoint, caFile] = [proxy.url.replace('localhost', '127.0.0.1'), join(directory, 's3-ca.pem')]
     await writeFile(caFile, proxy.caPem)
     await expect(fleet.start({ shared: { endpoint }, directory: join(directory, 'second') })).rejects.toThrow(
       'shared.caFile',
     )
-    await cacheWidget(fleet, await fleet.start({ shared: { endpoint, caFile } }), '1.0.0', { archiveBytes: 3_000_000 })
+    await cacheWidgetInBucket(fleet, await fleet.start({ shared: { endpoint, caFile } }), '1.0.0', {
+      archiveBytes: 3_000_000,
+    })
   })
 
   test('a single mirror loads no bucket code, and a replica logs no secrets', async () => {
@@ -69,24 +76,25 @@ describe('replica startup', () => {
     const hook = `import { registerHooks } from 'node:module'
       registerHooks({ load(url, context, next) {
         const loaded = next(url, context)
-        for (const [name] of String(loaded.source).matchAll(/S3Client|SignedRecords|ReleaseSync|SharedJobs/g)) console.error('loaded', name)
+        for (const [name] of String(loaded.source).matchAll(/S3Client|SignedRecordStore|ReleaseBucketSync|FleetJobScheduler/g)) console.error('loaded', name)
         return loaded
       } })`
-    const variables = Object.entries(S3_ENV).map((entry) => entry.join('='))
+    const variables = Object.entries(TEST_AWS_ENV).map((entry) => entry.join('='))
     const program = [
       'env',
       ...variables,
       process.execPath,
       '--import',
       `data:text/javascript,${encodeURIComponent(hook)}`,
-      MAIN,
+      PROGRAM_ENTRY_POINT,
     ] as const
     await using alone = await spawnMirror({ origin: fleet.origin, program })
     const replica = await fleet.spawn({ program })
-    const digest = await cacheWidget(fleet, replica, '1.0.0')
-    expect(await download(alone, '1.0.0')).toBe(digest)
+    const digest = await cacheWidgetInBucket(fleet, replica, '1.0.0')
+    expect(await downloadWidgetProvider(alone, '1.0.0')).toBe(digest)
     expect([alone, replica].map(({ logText }) => new Set(logText.match(/^loaded \w+$/gm)).size)).toEqual([0, 4])
-    for (const secret of [KEY, S3_ENV.AWS_SECRET_ACCESS_KEY]) expect(replica.logText).not.toContain(secret)
+    for (const secret of [FLEET_SHARED_KEY, TEST_AWS_ENV.AWS_SECRET_ACCESS_KEY])
+      expect(replica.logText).not.toContain(secret)
   })
 })
 
@@ -94,7 +102,7 @@ test('doctor names a missing S3 permission, and leaves no test objects in the bu
   await using fleet = await openFleet()
   const { link, directory } = await fleet.start({ config: { mode: 'sealed' } })
   const findBucket = async () =>
-    (await examine({ set: [], cwd: directory, env: {}, isOffline: false, providers: [] })).find(
+    (await runDiagnostics({ set: [], cwd: directory, env: {}, isOffline: false, providers: [] })).find(
       ({ check }) => check === 'bucket',
     )
   expect([(await findBucket())?.verdict, await fleet.objects()]).toEqual(['ok', ['changes.json', 'format.json']])
@@ -111,11 +119,16 @@ test('doctor names a missing S3 permission, and leaves no test objects in the bu
 
 test('after verify runs with the old and new shared.key, the new key alone is enough', async () => {
   await using fleet = await openFleet()
-  const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
-  expect(await run(await fleet.start({ shared: { key: [OTHER_KEY, KEY] } }), 'verify')).toMatchObject({ code: 0 })
-  expect(await download(await fleet.start({ shared: { key: OTHER_KEY }, config: { mode: 'sealed' } }), '1.0.0')).toBe(
-    digest,
-  )
+  const digest = await cacheWidgetInBucket(fleet, await fleet.start(), '1.0.0')
+  expect(await run(await fleet.start({ shared: { key: [OTHER_KEY, FLEET_SHARED_KEY] } }), 'verify')).toMatchObject({
+    code: 0,
+  })
+  expect(
+    await downloadWidgetProvider(
+      await fleet.start({ shared: { key: OTHER_KEY }, config: { mode: 'sealed' } }),
+      '1.0.0',
+    ),
+  ).toBe(digest)
 })
 
 test.each(['reusing its data directory and running verify', 'export and import'])(
@@ -125,45 +138,45 @@ test.each(['reusing its data directory and running verify', 'export and import']
     const config = { mode: 'sealed' }
     const other = await fleet.start({ config })
     const [directory, file] = [join(other.directory, 'single'), join(other.directory, 'export.tar')]
-    const digest = await publishWidget(fleet.origin, '1.0.0')
-    publishNet(fleet.origin, '1.0.0')
+    const digest = await publishWidgetProvider(fleet.origin, '1.0.0')
+    publishNetModule(fleet.origin, '1.0.0')
     {
       await using single = await startMirror({
         origin: fleet.origin,
         directory,
         config: { listen: { port: 0, tls: 'off' } },
       })
-      await Promise.all([download(single, '1.0.0'), fetchModule(single, NET, '1.0.0')])
+      await Promise.all([downloadWidgetProvider(single, '1.0.0'), fetchModuleFiles(single, NET_MODULE, '1.0.0')])
       await run(single, 'export', file)
     }
     const result = way.includes('verify')
       ? run(await fleet.start({ config, directory }), 'verify')
       : run(await fleet.start({ config }), 'import', file)
     expect(await result).toMatchObject({ code: 0 })
-    expect([await download(other, '1.0.0'), await fetchModule(other, NET, '1.0.0')]).toEqual([
+    expect([await downloadWidgetProvider(other, '1.0.0'), await fetchModuleFiles(other, NET_MODULE, '1.0.0')]).toEqual([
       digest,
       { 'main.tf': '# 1.0.0\n' },
     ])
   },
 )
 
-test.runIf(terminalAvailable())(
+test.runIf(isPseudoTerminalAvailable())(
   'commands note that they show one replica, and purge removes items cached only at other replicas',
   async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
-    await cacheWidget(fleet, holder, '1.0.0')
-    for (const args of [['list'], ['show', WIDGET]])
+    await cacheWidgetInBucket(fleet, holder, '1.0.0')
+    for (const args of [['list'], ['show', WIDGET_PROVIDER]])
       expect((await run(empty, ...args)).stderr).toContain('the bucket may have')
     expect((await run(empty, 'stats')).stdout).toContain('not for the fleet')
-    expect(await run(empty, 'purge', WIDGET, '--yes')).toMatchObject({
+    expect(await run(empty, 'purge', WIDGET_PROVIDER, '--yes')).toMatchObject({
       code: 2,
       stderr: expect.stringContaining('name the origin'),
     })
-    await using terminal = runOnTerminal(['purge', `${HOST}/${WIDGET}`, ...adminOptions(empty)])
+    await using terminal = runInPseudoTerminal(['purge', `${REGISTRY_HOST}/${WIDGET_PROVIDER}`, ...adminOptions(empty)])
     await terminal.waitFor(/from the bucket and all replicas\?/)
     terminal.type('y\n')
     expect(await terminal.exitCode).toBe(0)
-    await expect.poll(() => cachedAt(holder)).toEqual([])
+    await expect.poll(() => listLocallyCachedItems(holder)).toEqual([])
   },
 )

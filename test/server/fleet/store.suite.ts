@@ -3,19 +3,19 @@ import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import { createLog } from '../../../src/base/log.ts'
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
-import { FleetKeys } from '../../../src/server/store/bucket/fleet-keys.ts'
-import { SharedStore } from '../../../src/server/store/bucket/shared-store.ts'
+import { FleetKeyring } from '../../../src/server/store/bucket/fleet-keys.ts'
+import { FleetStore } from '../../../src/server/store/bucket/shared-store.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
-import { KEY, type TestFleet } from './fleet-fixture.ts'
+import { FLEET_SHARED_KEY, type TestFleet } from './fleet-fixture.ts'
 
 const signal = new AbortController().signal
 
-export function openStore(bucket: Bucket, blobs = new MemoryBlobStore()): SharedStore {
-  return new SharedStore({
+export function createTestFleetStore(bucket: Bucket, blobs = new MemoryBlobStore()): FleetStore {
+  return new FleetStore({
     bucket,
     blobs,
-    keys: new FleetKeys([KEY]),
+    keys: new FleetKeyring([FLEET_SHARED_KEY]),
     timing: { syncEvery: 100, takeoverAfter: 300, outageTimeout: 1_000 },
     state: new MemoryRecordStore(),
     maxBlobBytes: () => 10_000_000,
@@ -26,22 +26,22 @@ export function openStore(bucket: Bucket, blobs = new MemoryBlobStore()): Shared
 }
 
 /** Records, blobs, leases and changes, without a mirror. */
-export function describeStore(openFleet: () => Promise<TestFleet>): void {
+export function describeFleetStore(openFleet: () => Promise<TestFleet>): void {
   describe('FleetStore', () => {
     test('loses no update when three replicas change one record', async () => {
       await using fleet = await openFleet()
       const names = z.array(z.string())
       await Promise.all(
         ['a', 'b', 'c'].map((name) =>
-          openStore(fleet.bucket).records.update(['names'], names, (all = []) => [...all, name]),
+          createTestFleetStore(fleet.bucket).records.update(['names'], names, (all = []) => [...all, name]),
         ),
       )
-      expect((await openStore(fleet.bucket).records.read(['names'], names))?.sort()).toEqual(['a', 'b', 'c'])
+      expect((await createTestFleetStore(fleet.bucket).records.read(['names'], names))?.sort()).toEqual(['a', 'b', 'c'])
     })
 
     test('reads and lists records with unusual names', async () => {
       await using fleet = await openFleet()
-      const { records } = openStore(fleet.bucket)
+      const { records } = createTestFleetStore(fleet.bucket)
       const names = ['1.0.0+Build.5', 'host:8443', '..', 'a/b', 'ü &<', 'x.json', ...'abcdefghijklmnopqrst']
       for (const name of names) await records.add(['odd', name], name)
       expect((await records.list(['odd'])).map(({ key }) => key[1]).sort()).toEqual(names.toSorted())
@@ -52,25 +52,28 @@ export function describeStore(openFleet: () => Promise<TestFleet>): void {
       await using fleet = await openFleet()
       const [here, there] = [new MemoryBlobStore(), new MemoryBlobStore()]
       const { digest } = await here.put(randomBytes(3_000_000))
-      expect(await openStore(fleet.bucket, there).blobs.download(digest)).toBe(false)
-      await openStore(fleet.bucket, here).blobs.upload(digest)
-      expect(await openStore(fleet.bucket, there).blobs.download(digest)).toBe(true)
+      expect(await createTestFleetStore(fleet.bucket, there).blobs.download(digest)).toBe(false)
+      await createTestFleetStore(fleet.bucket, here).blobs.upload(digest)
+      expect(await createTestFleetStore(fleet.bucket, there).blobs.download(digest)).toBe(true)
       expect(await there.stat(digest)).toMatchObject({ size: 3_000_000 })
     })
 
     test('gives a lease to another replica if its holder is alive but makes no progress', async () => {
       await using fleet = await openFleet()
       const request = { isDone: async () => false, progress: () => 7, signal }
-      using first = await openStore(fleet.bucket).leases.acquire('work', request)
+      using first = await createTestFleetStore(fleet.bucket).leases.acquire('work', request)
       const startedAt = performance.now()
-      using second = await openStore(fleet.bucket).leases.acquire('work', request)
+      using second = await createTestFleetStore(fleet.bucket).leases.acquire('work', request)
       expect([first, second]).not.toContain(undefined)
       expect(performance.now() - startedAt).toBeGreaterThan(300)
     })
 
     test('the change feed reports each change once, and requests a full resync after missed changes', async () => {
       await using fleet = await openFleet()
-      const [{ changes: writer }, { changes: reader }] = [openStore(fleet.bucket), openStore(fleet.bucket)]
+      const [{ changes: writer }, { changes: reader }] = [
+        createTestFleetStore(fleet.bucket),
+        createTestFleetStore(fleet.bucket),
+      ]
       const notifications: string[] = []
       reader.follow('pins', {
         changed: async (name) => void notifications.push(name),

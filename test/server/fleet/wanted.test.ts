@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { useEngine } from './fleet.suite.ts'
-import { cacheWidget } from './fleet-client.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
+import { cacheWidgetInBucket } from './fleet-client.ts'
 
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 
 async function listWanted(replica: TestMirror): Promise<string[]> {
-  return (await askAdmin(replica, '/wanted')).text.match(/acme\/[^"]+/g) ?? []
+  return (await requestAdmin(replica, '/wanted')).text.match(/acme\/[^"]+/g) ?? []
 }
 
 test('the wanted list has the cache misses of all replicas, until any replica caches the item', async () => {
@@ -19,6 +19,6 @@ test('the wanted list has the cache misses of all replicas, until any replica ca
   await listWanted(first)
   expect(await listWanted(second)).toEqual(['acme/gadget latest', 'acme/widget 1.0.0 linux_amd64'])
 
-  await cacheWidget(fleet, await fleet.start(), '1.0.0')
+  await cacheWidgetInBucket(fleet, await fleet.start(), '1.0.0')
   await expect.poll(() => listWanted(first)).toEqual(['acme/gadget latest'])
 })

@@ -4,23 +4,23 @@ import { Duplex } from 'node:stream'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { ConnectionFront } from '../../../src/server/http/connection-front.ts'
+import { SocketFastPath } from '../../../src/server/http/connection-front.ts'
 import { createPublicListener } from '../../../src/server/http/public-listener.ts'
-import { exchangeOf, type HttpEnv } from '../../../src/server/http/requests/exchange.ts'
-import { RequestAccount } from '../../../src/server/http/requests/request-account.ts'
-import { sendDocument } from '../../../src/server/http/responses/document-response.ts'
-import { HotDocuments } from '../../../src/server/http/responses/hot-documents.ts'
-import { type Listener, openListener } from '../../../src/server/listener/listener.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../../../src/server/http/requests/exchange.ts'
+import { RequestRecorder } from '../../../src/server/http/requests/request-account.ts'
+import { sendMetadataResponse } from '../../../src/server/http/responses/document-response.ts'
+import { HotResponseCache } from '../../../src/server/http/responses/hot-documents.ts'
+import { type HttpListener, openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { recordingLog } from '../mirror/parts-fixture.ts'
-import { openToAll } from './open-gate.ts'
+import { createRecordingLog } from '../mirror/parts-fixture.ts'
+import { noAuthListenerParts } from './open-gate.ts'
 
 const HEADERS = 'Host: localhost\r\nUser-Agent: Terraform/1.11.4\r\nAccept-Encoding: identity\r\n'
 const REQUEST = `GET /documents/some.json HTTP/1.1\r\n${HEADERS}\r\n`
 const TEXT = JSON.stringify({ text: 'ä€😀'.repeat(100) })
 
-let listener: Listener
-let fastPath: ConnectionFront
+let listener: HttpListener
+let fastPath: SocketFastPath
 let lines: Record<string, unknown>[]
 let metrics: Metrics
 let current: boolean
@@ -32,17 +32,21 @@ beforeEach(() => start(60_000))
 afterEach(stop)
 
 async function start(idleMs: number): Promise<void> {
-  const recording = recordingLog()
+  const recording = createRecordingLog()
   lines = recording.lines
   metrics = new Metrics({ origins: [], perProvider: false })
   current = true
   parsed = 0
   sockets = []
-  const recorder = new RequestAccount({ log: recording.log, metrics })
-  const responseCache = new HotDocuments(recorder)
-  fastPath = new ConnectionFront({ ...openToAll, responseCache, idleMs })
-  const handle = createPublicListener(createApp(responseCache), { ...openToAll, recorder, socketFastPath: fastPath })
-  listener = await openListener({
+  const recorder = new RequestRecorder({ log: recording.log, metrics })
+  const responseCache = new HotResponseCache(recorder)
+  fastPath = new SocketFastPath({ ...noAuthListenerParts, responseCache, idleMs })
+  const handle = createPublicListener(createApp(responseCache), {
+    ...noAuthListenerParts,
+    recorder,
+    socketFastPath: fastPath,
+  })
+  listener = await openHttpListener({
     address: { host: '127.0.0.1', port: 0 },
     key: 'listen',
     identity: undefined,
@@ -60,14 +64,14 @@ async function stop(): Promise<void> {
   await listener.close(0)
 }
 
-function createApp(responseCache: HotDocuments): Hono<HttpEnv> {
-  const app = new Hono<HttpEnv>()
+function createApp(responseCache: HotResponseCache): Hono<HonoNodeEnv> {
+  const app = new Hono<HonoNodeEnv>()
   app.get('/documents/:name', (context) => {
-    const exchange = exchangeOf(context.env.incoming)
+    const exchange = getHttpExchange(context.env.incoming)
     exchange.route = '/documents/:name'
     exchange.fields.provider = 'acme/widget'
     const response = { value: JSON.parse(TEXT), outcome: 'hit' as const, isCurrent: () => current }
-    return sendDocument(context, response, responseCache)
+    return sendMetadataResponse(context, response, responseCache)
   })
   return app
 }

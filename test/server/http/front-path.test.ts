@@ -4,15 +4,15 @@ import type { AddressInfo } from 'node:net'
 import { gunzipSync } from 'node:zlib'
 import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createFrontPath } from '../../../src/server/http/front-path.ts'
+import { createRequestFastPath } from '../../../src/server/http/front-path.ts'
 import { createPublicListener } from '../../../src/server/http/public-listener.ts'
-import { exchangeOf, type HttpEnv } from '../../../src/server/http/requests/exchange.ts'
-import { RequestAccount } from '../../../src/server/http/requests/request-account.ts'
-import { sendDocument } from '../../../src/server/http/responses/document-response.ts'
-import { HotDocuments, keyOf } from '../../../src/server/http/responses/hot-documents.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../../../src/server/http/requests/exchange.ts'
+import { RequestRecorder } from '../../../src/server/http/requests/request-account.ts'
+import { sendMetadataResponse } from '../../../src/server/http/responses/document-response.ts'
+import { getResponseCacheKey, HotResponseCache } from '../../../src/server/http/responses/hot-documents.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { everything, recordingLog } from '../mirror/parts-fixture.ts'
-import { openToAll } from './open-gate.ts'
+import { createRecordingLog, unrestrictedView } from '../mirror/parts-fixture.ts'
+import { noAuthListenerParts } from './open-gate.ts'
 
 const PATH = '/documents/large.json'
 const TEXT = 'not only ASCII: ä€😀'
@@ -27,22 +27,22 @@ let stack: AsyncDisposableStack
 let metrics: Metrics
 let lines: Record<string, unknown>[]
 let port: number
-let responseCache: HotDocuments
+let responseCache: HotResponseCache
 /** How many requests have reached the app. */
 let appRequests: number
 let current: boolean
 
-function createApp(): Hono<HttpEnv> {
-  const app = new Hono<HttpEnv>()
+function createApp(): Hono<HonoNodeEnv> {
+  const app = new Hono<HonoNodeEnv>()
   app.get('/documents/:name', (context) => {
     appRequests += 1
-    const exchange = exchangeOf(context.env.incoming)
+    const exchange = getHttpExchange(context.env.incoming)
     exchange.route = '/documents/:name'
     exchange.fields.provider = 'acme/widget'
     const size = context.req.param('name') === 'large.json' ? 200 : 1
     const value = { text: TEXT.repeat(size) }
     const isCurrent = (): boolean => current
-    return sendDocument(context, { value, outcome: 'hit', isCurrent }, responseCache)
+    return sendMetadataResponse(context, { value, outcome: 'hit', isCurrent }, responseCache)
   })
   return app
 }
@@ -52,12 +52,12 @@ beforeEach(async () => {
   metrics = new Metrics({ origins: [], perProvider: false })
   appRequests = 0
   current = true
-  const recording = recordingLog()
+  const recording = createRecordingLog()
   lines = recording.lines
-  const recorder = new RequestAccount({ log: recording.log, metrics })
-  responseCache = new HotDocuments(recorder)
-  const requestFastPath = createFrontPath(responseCache)
-  const server = createServer(createPublicListener(createApp(), { ...openToAll, recorder, requestFastPath }))
+  const recorder = new RequestRecorder({ log: recording.log, metrics })
+  responseCache = new HotResponseCache(recorder)
+  const requestFastPath = createRequestFastPath(responseCache)
+  const server = createServer(createPublicListener(createApp(), { ...noAuthListenerParts, recorder, requestFastPath }))
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   port = (server.address() as AddressInfo).port
@@ -145,8 +145,10 @@ describe('the fast path for repeated metadata requests', () => {
     await send()
     const incoming = { headers: { host: `127.0.0.1:${port}` }, url: PATH } as IncomingMessage
     const negotiation = { ifNoneMatch: undefined, gzip: false }
-    expect(responseCache.find(keyOf(everything, incoming), negotiation)).toBeDefined()
-    expect(responseCache.find(keyOf({ ...everything, id: 'other' }, incoming), negotiation)).toBeUndefined()
+    expect(responseCache.find(getResponseCacheKey(unrestrictedView, incoming), negotiation)).toBeDefined()
+    expect(
+      responseCache.find(getResponseCacheKey({ ...unrestrictedView, id: 'other' }, incoming), negotiation),
+    ).toBeUndefined()
   })
 })
 

@@ -5,11 +5,11 @@ import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { createRequestListener } from '../../../src/server/http/request-listener.ts'
-import { exchangeOf, type HttpEnv } from '../../../src/server/http/requests/exchange.ts'
-import { RequestAccount } from '../../../src/server/http/requests/request-account.ts'
-import { errorResponse } from '../../../src/server/http/responses/error-response.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../../../src/server/http/requests/exchange.ts'
+import { RequestRecorder } from '../../../src/server/http/requests/request-account.ts'
+import { toErrorResponse } from '../../../src/server/http/responses/error-response.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { recordingLog } from '../mirror/parts-fixture.ts'
+import { createRecordingLog } from '../mirror/parts-fixture.ts'
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/
 
@@ -18,10 +18,10 @@ let metrics: Metrics
 let lines: Record<string, unknown>[]
 let port: number
 
-function createApp(): Hono<HttpEnv> {
-  const app = new Hono<HttpEnv>()
+function createApp(): Hono<HonoNodeEnv> {
+  const app = new Hono<HonoNodeEnv>()
   app.get('/fine/:name', (context) => {
-    const exchange = exchangeOf(context.env.incoming)
+    const exchange = getHttpExchange(context.env.incoming)
     exchange.route = '/fine/:name'
     exchange.fields.provider = 'acme/widget'
     exchange.outcome = 'hit'
@@ -29,14 +29,14 @@ function createApp(): Hono<HttpEnv> {
     return context.text('ok')
   })
   app.get('/refused', (context) => {
-    exchangeOf(context.env.incoming).route = '/refused'
+    getHttpExchange(context.env.incoming).route = '/refused'
     throw new MirrorError('SIGNATURE_REQUIRED', 'no key', { reason: 'no key' })
   })
   app.get('/bug', () => {
     throw Object.assign(new TypeError('undefined is not a function'), { headers: { authorization: 'Bearer s3cret' } })
   })
   app.get('/slow', async (context) => {
-    exchangeOf(context.env.incoming).route = '/slow'
+    getHttpExchange(context.env.incoming).route = '/slow'
     const { outgoing } = context.env
     outgoing.writeHead(200, { 'Content-Length': 100 })
     outgoing.write('a beginning')
@@ -44,9 +44,9 @@ function createApp(): Hono<HttpEnv> {
     return new Response(null, { headers: { 'x-hono-already-sent': 'true' } })
   })
   app.onError((error, context) => {
-    const exchange = exchangeOf(context.env.incoming)
+    const exchange = getHttpExchange(context.env.incoming)
     exchange.error = error
-    const { status, headers, body } = errorResponse(error, exchange.id)
+    const { status, headers, body } = toErrorResponse(error, exchange.id)
     return new Response(body, { status, headers })
   })
   return app
@@ -55,10 +55,10 @@ function createApp(): Hono<HttpEnv> {
 beforeEach(async () => {
   stack = new AsyncDisposableStack()
   metrics = new Metrics({ origins: [], perProvider: false })
-  const recording = recordingLog()
+  const recording = createRecordingLog()
   lines = recording.lines
   const server = createServer(
-    createRequestListener(createApp(), { recorder: new RequestAccount({ log: recording.log, metrics }) }),
+    createRequestListener(createApp(), { recorder: new RequestRecorder({ log: recording.log, metrics }) }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

@@ -4,24 +4,24 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { finish, requireProviders } from '../../client/laptop.ts'
+import { formatRequiredProviders, waitForProcessResult } from '../../client/laptop.ts'
 import { findPrograms } from '../../clients.ts'
-import { type LoneNetwork, loneNetworkPermitted, openLoneNetwork } from '../../fixtures/lone-network.ts'
+import { canIsolateNetwork, type IsolatedNetwork, openIsolatedNetwork } from '../../fixtures/lone-network.ts'
 import { type SpawnedMirror, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { startReleaseSite } from '../../fixtures/release-site.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { createRoot, enterRoot } from './bare-machine.ts'
+import { chrootCommandPrefix, createMinimalRootFs } from './bare-machine.ts'
 
 const TOKEN = 'a-token-that-is-long-enough-for-the-mirror'
-const ready = hasPrograms('terraform', 'busybox', 'curl', 'dash', 'openssl') && loneNetworkPermitted()
+const ready = hasPrograms('terraform', 'busybox', 'curl', 'dash', 'openssl') && canIsolateNetwork()
 
 let directory: string
 let origin: TestOrigin
 let mirror: SpawnedMirror
-let network: LoneNetwork
+let network: IsolatedNetwork
 let releaseKey: string
 
 beforeAll(async () => {
@@ -45,7 +45,7 @@ beforeAll(async () => {
   const auth = { tokens: { ci: { sha256: hash('sha256', TOKEN) } } }
   mirror = await spawnMirror({ origin, directory: mirrorDirectory, config: { mode: 'sealed', auth, programs: {} } })
   const [port, originPort] = [new URL(mirror.url).port, origin.address.split(':').at(-1)]
-  network = await openLoneNetwork(join(directory, 'socket'), Number(port), Number(originPort))
+  network = await openIsolatedNetwork(join(directory, 'socket'), Number(port), Number(originPort))
 })
 
 afterAll(async () => {
@@ -63,16 +63,21 @@ describe.runIf(ready).each([
     let root: string
     let home: string
     const run = (...command: string[]) => {
-      const [program = '', ...args] = [...network.runner, ...enterRoot(root), `TERRAMIRROR_TOKEN=${TOKEN}`, ...command]
-      return finish(spawn(program, args))
+      const [program = '', ...args] = [
+        ...network.runner,
+        ...chrootCommandPrefix(root),
+        `TERRAMIRROR_TOKEN=${TOKEN}`,
+        ...command,
+      ]
+      return waitForProcessResult(spawn(program, args))
     }
 
     beforeAll(async () => {
-      root = await createRoot(directory, system)
+      root = await createMinimalRootFs(directory, system)
       home = join(root, 'home/a user')
       await writeFile(join(home, 'release.asc'), releaseKey)
       await writeFile(join(home, 'ca.pem'), mirror.caPem)
-      await writeFile(join(home, 'main.tf'), requireProviders({ widget: '1.0.0' }))
+      await writeFile(join(home, 'main.tf'), formatRequiredProviders({ widget: '1.0.0' }))
     })
     afterAll(() => rm(root, { recursive: true }))
 
@@ -88,7 +93,7 @@ describe.runIf(ready).each([
       expect(stderr).toContain('1 cache hit')
       // The provider was prepared, so the shims work.
       expect(await readdir(join(home, '.cache/terramirror'))).toContain('providers')
-      expect(await readFile(join(home, '.terraform.lock.hcl'), 'utf8')).toContain(`${HOST}/acme/widget`)
+      expect(await readFile(join(home, '.terraform.lock.hcl'), 'utf8')).toContain(`${REGISTRY_HOST}/acme/widget`)
       const [release = ''] = await readdir(join(home, '.local/bin/.terramirror'))
       expect(await readdir(join(home, '.local/bin/.terramirror', release, 'node'))).toEqual(runtime)
     })

@@ -10,7 +10,7 @@ const DEBIAN = `cat chmod cp curl env find grep gzip ln mkdir mktemp mv readlink
  * Creates a root file system in `parent` from this machine's programs. As on Alpine, the BusyBox root lacks libstdc++,
  * so the mirror's Node.js does not start there without extra libraries.
  */
-export async function createRoot(parent: string, system: 'Debian' | 'BusyBox'): Promise<string> {
+export async function createMinimalRootFs(parent: string, system: 'Debian' | 'BusyBox'): Promise<string> {
   const root = await mkdtemp(join(parent, 'root-'))
   for (const name of ['dev', 'proc', 'etc', 'tmp', 'usr/bin', 'usr/local/bin', 'home/a user']) {
     await mkdir(join(root, name), { recursive: true })
@@ -39,7 +39,7 @@ async function addProgram(root: string, name: string): Promise<void> {
 }
 
 /** The start of a command line that runs a program in `root` as an unprivileged user. Needs a user namespace. */
-export function enterRoot(root: string): string[] {
+export function chrootCommandPrefix(root: string): string[] {
   const mount = 'mount --rbind /dev "$0/dev" && mount --rbind /proc "$0/proc" && exec "$@"'
   const enter = ['unshare', '--map-user=1000', '--map-group=1000', `--root=${root}`, '--wd=/home/a user']
   const env = ['HOME=/home/a user', 'PATH=/home/a user/.local/bin:/usr/local/bin:/usr/bin', 'CHECKPOINT_DISABLE=1']

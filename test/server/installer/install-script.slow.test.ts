@@ -6,12 +6,12 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { finish } from '../../client/laptop.ts'
-import { readToken } from '../../fixtures/admin-client.ts'
+import { waitForProcessResult } from '../../client/laptop.ts'
+import { readAdminToken } from '../../fixtures/admin-client.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
-import { startTlsFront } from '../../fixtures/tls-front.ts'
+import { createTestCa } from '../../fixtures/tls-fixture.ts'
+import { startReverseProxy } from '../../fixtures/tls-front.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
 
@@ -64,8 +64,8 @@ function startInstall(text: string, ...args: string[]) {
   return child
 }
 
-const install = (text = script, ...args: string[]) => finish(startInstall(text, 'bin', ...args))
-const terramirror = (args: string[], env?: NodeJS.ProcessEnv) => finish(start('terramirror', args, env))
+const install = (text = script, ...args: string[]) => waitForProcessResult(startInstall(text, 'bin', ...args))
+const terramirror = (args: string[], env?: NodeJS.ProcessEnv) => waitForProcessResult(start('terramirror', args, env))
 
 /** Serves the package of `nextScript` over http. `respond` may damage it. */
 async function startRelay(respond: (archive: Buffer, attempt: number) => Buffer | undefined) {
@@ -92,7 +92,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     mirror.clearLog()
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
     await expect.poll(() => mirror.logText).toContain('/v1/client')
-    const env = { TERRAMIRROR_ADMIN_TOKEN: await readToken(mirror) }
+    const env = { TERRAMIRROR_ADMIN_TOKEN: await readAdminToken(mirror) }
     expect(await terramirror(['stats', '--server', mirror.adminUrl], env)).toMatchObject({ code: 0 })
     expect((await terramirror(['logout'])).stdout).toContain(mirror.url)
   })
@@ -119,7 +119,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     const [first] = await listReleases()
     const age = () => utimes(join(home, 'bin/.terramirror', `${first}`), 0, 0)
     await age()
-    expect(await finish(startInstall(nextScript))).toMatchObject({ code: 0 })
+    expect(await waitForProcessResult(startInstall(nextScript))).toMatchObject({ code: 0 })
     expect(await activeRelease()).not.toBe(first)
     expect(await listReleases()).toContain(first)
     await age()
@@ -134,7 +134,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     await symlink('/bin/false', join(home, 'snap/bin/curl'))
     const child = start('sh', ['-c', 'PATH=$HOME/snap/bin:$PATH; sh -s bin'])
     child.stdin.end(script)
-    expect(await finish(child)).toMatchObject({ code: 0 })
+    expect(await waitForProcessResult(child)).toMatchObject({ code: 0 })
   })
 
   test.each([
@@ -150,7 +150,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     await addTool('curl', 'echo "proxy: $(printenv http_proxy || echo none)" >&2; exit 1')
     const child = start('sh', ['-s', 'bin', '--mirror', `https://${host}`], { ...env, http_proxy: 'set' })
     child.stdin.end(script)
-    expect((await finish(child)).stderr).toContain(`proxy: ${proxy}`)
+    expect((await waitForProcessResult(child)).stderr).toContain(`proxy: ${proxy}`)
   })
 
   test('reports a redirect as a redirect, not as a damaged archive', async () => {
@@ -201,7 +201,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   })
 
   test('copies no private key from the CA file', async () => {
-    const { cert, key } = await (await createTestAuthority()).issue(['localhost'])
+    const { cert, key } = await (await createTestCa()).issue(['localhost'])
     await writeFile(join(home, 'both.pem'), `${key}\n${cert}`)
     await install(script, '--ca-file', 'both.pem')
     const files = ['given-ca.pem', 'lib/mirror/ca.pem'].map(async (name) =>
@@ -225,7 +225,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     const child = startInstall(nextScript, ...relay.args)
     await once(relay.server, 'request')
     process.kill(-Number(child.pid), signal)
-    await finish(child)
+    await waitForProcessResult(child)
     expect(await listReleases()).toHaveLength(entries)
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
     expect(await install(nextScript)).toMatchObject({ code: 0 })
@@ -244,10 +244,14 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   })
 
   test('warns if the install directory is not on the PATH, or another terramirror comes first', async () => {
-    expect((await finish(startInstall(script, 'other'))).stderr).toContain(`export PATH="${home}/other:$PATH"`)
+    expect((await waitForProcessResult(startInstall(script, 'other'))).stderr).toContain(
+      `export PATH="${home}/other:$PATH"`,
+    )
     await mkdir(join(home, 'bin'))
     await writeFile(join(home, 'bin/terramirror'), '', { mode: 0o755 })
-    expect((await finish(startInstall(script, 'tools'))).stderr).toContain(`${home}/bin/terramirror comes first`)
+    expect((await waitForProcessResult(startInstall(script, 'tools'))).stderr).toContain(
+      `${home}/bin/terramirror comes first`,
+    )
   })
 
   test("reports replacing another installation's symlink, and a copied launcher names what is missing", async () => {
@@ -255,7 +259,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     await symlink('/opt/terramirror/terramirror', join(home, 'bin/terramirror'))
     expect((await install()).stderr).toContain('replacing the link to /opt/terramirror/terramirror')
     await addTool('copy', await readFile(join(home, 'bin/terramirror'), 'utf8'))
-    expect(await finish(start('copy', []))).toMatchObject({
+    expect(await waitForProcessResult(start('copy', []))).toMatchObject({
       code: 127,
       stderr: expect.stringContaining('.terramirror'),
     })
@@ -263,7 +267,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
 
   test('remembers --mirror and --ca-file for later runs, behind a reverse proxy with a path prefix', async () => {
     await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-    await using proxy = await startTlsFront({ prefix: '/mirror', target: plain.url })
+    await using proxy = await startReverseProxy({ prefix: '/mirror', target: plain.url })
     await writeFile(join(home, 'company.pem'), proxy.caPem)
     const text = (await plain.request('/install.sh', { headers: { host: new URL(proxy.url).host } })).body.toString()
     const forwarded = { headers: { host: 'mirror.example.test', 'x-forwarded-proto': 'https' } }
@@ -282,8 +286,8 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     await writeFile(join(home, 'system.pem'), mirror.caPem)
     const env = { SSL_CERT_FILE: join(home, 'system.pem') }
     const child = start('sh', ['-s', 'bin'], env)
-    child.stdin.end(script.replace(mirror.caPem, (await createTestAuthority()).caPem))
-    expect(await finish(child)).toMatchObject({ code: 0 })
+    child.stdin.end(script.replace(mirror.caPem, (await createTestCa()).caPem))
+    expect(await waitForProcessResult(child)).toMatchObject({ code: 0 })
     expect(
       await readFile(join(home, 'bin/.terramirror', `${await activeRelease()}`, 'lib/mirror/ca.pem'), 'utf8'),
     ).not.toBe(mirror.caPem)
@@ -297,7 +301,7 @@ test.runIf(hasPrograms('npm'))(
     await writeFile(join(home, 'ca.pem'), mirror.caPem)
     const flags = ['--global', '--prefix', home, '--cafile', 'ca.pem', '--registry', 'http://127.0.0.1:9', '--no-audit']
     const npm = start('npm', ['install', ...flags, `${mirror.url}install/terramirror.tgz`], BASE_ENV)
-    const { code, stderr } = await finish(npm)
+    const { code, stderr } = await waitForProcessResult(npm)
     expect(code, stderr).toBe(0)
     expect(await readdir(join(home, 'lib/node_modules/terramirror/node_modules'))).toEqual(['eckey-utils', 'openpgp'])
     mirror.clearLog()

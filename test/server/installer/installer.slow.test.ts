@@ -4,7 +4,7 @@ import { mkdtemp, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { writeApplication } from '../../../packaging/application.ts'
+import { writeApplicationDirectory } from '../../../packaging/application.ts'
 import { findPrograms } from '../../clients.ts'
 import { freePort } from '../../fixtures/free-port.ts'
 import { type SpawnedMirror, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
@@ -30,7 +30,7 @@ async function spawnApplication(): Promise<SpawnedMirror> {
 
 beforeAll(async () => {
   application = await mkdtemp(join(tmpdir(), 'test-installer-'))
-  await writeApplication(application)
+  await writeApplicationDirectory(application)
   for (const file of SECRETS) await writeFile(join(application, file), 'secret')
   origin = await startOrigin()
   mirror = await spawnApplication()

@@ -1,16 +1,16 @@
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { findPoints, play, type Schedule } from './schedule.ts'
-import { prepareExports, type Step } from './steps.ts'
-import type { Setup } from './world.ts'
+import { findPausePoints, type InterleavingSchedule, runInterleaving } from './schedule.ts'
+import { type InterleavingStepName, prepareExportFixtures } from './steps.ts'
+import type { InterleavingSetup } from './world.ts'
 
 const IS_COMPLETE = process.env.HEAVY !== undefined
 
 interface Cases {
-  readonly states: readonly Step[][]
+  readonly states: readonly InterleavingStepName[][]
   /** Each operation is paused while each other one runs, and is also crashed. */
-  readonly operations: readonly Step[]
+  readonly operations: readonly InterleavingStepName[]
   /** These run beside each operation too. */
-  readonly sequences: readonly Step[][]
+  readonly sequences: readonly InterleavingStepName[][]
 }
 
 const REGISTRY: Cases = {
@@ -56,11 +56,12 @@ const IN_HOUSE: Cases = {
  * Defines a test for each operation in each state. It pauses the operation at each point in turn, and runs every other
  * operation meanwhile. `npm run test:large` runs all schedules, and other runs one in `sampleEvery`.
  */
-export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: number }): void {
-  const isPossible = (step: Step): boolean => setup.kind === 'provider' || !/platform|directory/.test(step)
+export function defineInterleavingTests(setup: InterleavingSetup, { sampleEvery }: { sampleEvery: number }): void {
+  const isPossible = (step: InterleavingStepName): boolean =>
+    setup.kind === 'provider' || !/platform|directory/.test(step)
   const cases = setup.isInHouse ? IN_HOUSE : REGISTRY
   const operations = cases.operations.filter(isPossible)
-  const others: Schedule['beside'][] = ['crash', ...operations.map((step) => [step]), ...cases.sequences]
+  const others: InterleavingSchedule['beside'][] = ['crash', ...operations.map((step) => [step]), ...cases.sequences]
   if (setup.replicas) others.push(['sync'])
   const states = cases.states.map((steps) => steps.filter(isPossible))
   const stride = IS_COMPLETE ? 1 : sampleEvery
@@ -68,14 +69,14 @@ export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: 
     operations.map((held) => [before.join(', ') || 'the start', held, before] as const),
   )
 
-  beforeAll(prepareExports)
+  beforeAll(prepareExportFixtures)
   afterAll(() => void vi.restoreAllMocks())
 
   test.each(tests)(
     'after %s, %s keeps the cache consistent despite any concurrent operation or crash',
     { timeout: 900_000 },
     async (_, held, before) => {
-      const points = await findPoints({ setup, before, held })
+      const points = await findPausePoints({ setup, before, held })
       const schedules = others.flatMap((beside) =>
         points.flatMap((point, holdAt) => (isWorthPausing(point, { setup, beside }) ? { point, holdAt, beside } : [])),
       )
@@ -84,7 +85,7 @@ export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: 
       const faults: Record<string, string> = {}
       const chosen = schedules.filter((each, index) => index % stride === start || needsHold(each))
       for (const { point, holdAt, beside } of chosen) {
-        for (const invariant of await play({ setup, before, held, holdAt, beside })) {
+        for (const invariant of await runInterleaving({ setup, before, held, holdAt, beside })) {
           faults[`${invariant}: broken by ${beside}`] = `point ${holdAt}, ${point}`
         }
       }
@@ -93,7 +94,7 @@ export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: 
   )
 }
 
-function isWorthPausing(point: string, { setup, beside }: Pick<Schedule, 'setup' | 'beside'>): boolean {
+function isWorthPausing(point: string, { setup, beside }: Pick<InterleavingSchedule, 'setup' | 'beside'>): boolean {
   const isWrite = /^after \w+\.(put|delete|commit|write|upload|append|replace|remove)/.test(point)
   // Only writes outlast a crash.
   if (beside === 'crash') return isWrite
@@ -103,6 +104,6 @@ function isWorthPausing(point: string, { setup, beside }: Pick<Schedule, 'setup'
 }
 
 /** Only its hold protects a blob that has no record yet, so no sample leaves out a sweep at that moment. */
-function needsHold({ point, beside }: { point: string; beside: Schedule['beside'] }): boolean {
+function needsHold({ point, beside }: { point: string; beside: InterleavingSchedule['beside'] }): boolean {
   return beside[0] === 'sweep' && /^after (blobs\.put|inventory\.append)/.test(point)
 }

@@ -1,25 +1,25 @@
 import { MirrorError } from '../../../src/base/errors.ts'
 import type { InHouseOrigin } from '../../../src/server/in-house/origin.ts'
-import { PublishedIndex } from '../../../src/server/in-house/published-index.ts'
-import { type Tombstone, type TombstoneStore, Tombstones } from '../../../src/server/in-house/tombstones.ts'
+import { PublishedItemIndex } from '../../../src/server/in-house/published-index.ts'
+import { TombstoneCache, type TombstoneStore, type VersionTombstone } from '../../../src/server/in-house/tombstones.ts'
 import type { ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../../../src/server/upstream/provider-upstream.ts'
-import { widget } from '../mirror/parts-fixture.ts'
+import { widgetProviderAddress } from '../mirror/parts-fixture.ts'
 import { ScriptedModuleUpstream } from '../mirror/scripted-module-upstream.ts'
-import { ScriptedUpstream } from '../mirror/scripted-upstream.ts'
+import { ScriptedProviderUpstream } from '../mirror/scripted-upstream.ts'
 
-export const HOST = widget.hostname
-export const VERSION = '1.0.0'
+export const ORIGIN_HOST = widgetProviderAddress.hostname
+export const VERSION_UNDER_TEST = '1.0.0'
 /** A version with the same bytes as `VERSION_UNDER_TEST`, so that both share their blobs. */
-export const TWIN = '2.0.0'
+export const SAME_CONTENT_VERSION = '2.0.0'
 
-export type Watch = <T extends object>(label: string, target: T, methods: readonly (keyof T)[]) => T
+export type MethodInterceptor = <T extends object>(label: string, target: T, methods: readonly (keyof T)[]) => T
 
 /** One provider and one module, either at a registry or in an in-house directory. */
-export class Origin {
+export class InMemoryOrigin {
   generation = 0
-  readonly tombstones = new Map<string, Tombstone>()
-  readonly #providers = new ScriptedUpstream()
+  readonly tombstones = new Map<string, VersionTombstone>()
+  readonly #providers = new ScriptedProviderUpstream()
   readonly #modules = new ScriptedModuleUpstream()
   /** True once `unpublish` has deleted the files of `VERSION_UNDER_TEST`. */
   isDeleted = false
@@ -32,19 +32,27 @@ export class Origin {
   async publish(): Promise<void> {
     const generation = ++this.generation
     const bytes = (platform: string) => Buffer.from(`${platform} of generation ${generation}`)
-    for (const version of [VERSION, TWIN]) {
+    for (const version of [VERSION_UNDER_TEST, SAME_CONTENT_VERSION]) {
       await this.#providers.publish(version, { platforms: ['linux_amd64', 'linux_arm64'], bytes })
     }
     this.#modules.text = `# generation ${generation}\n`
   }
 
-  asRegistry(watch: Watch, isHidden = async () => false): { providers: ProviderUpstream; modules: ModuleUpstream } {
+  asRegistry(
+    watch: MethodInterceptor,
+    isHidden = async () => false,
+  ): { providers: ProviderUpstream; modules: ModuleUpstream } {
     const [providers, modules] = [this.#providers, this.#modules]
     const list = async <T extends { versions: readonly { version: string }[] }>(all: T): Promise<T> =>
-      (await isHidden()) ? { ...all, versions: all.versions.filter(({ version }) => version !== VERSION) } : all
+      (await isHidden())
+        ? { ...all, versions: all.versions.filter(({ version }) => version !== VERSION_UNDER_TEST) }
+        : all
     const unlessHidden = async <T>(name: string, read: () => Promise<T>): Promise<T> => {
-      if (!name.includes(VERSION) || !(await isHidden())) return await read()
-      throw new MirrorError('VERSION_NOT_FOUND', 'it is not published', { address: HOST, version: VERSION })
+      if (!name.includes(VERSION_UNDER_TEST) || !(await isHidden())) return await read()
+      throw new MirrorError('VERSION_NOT_FOUND', 'it is not published', {
+        address: ORIGIN_HOST,
+        version: VERSION_UNDER_TEST,
+      })
     }
     const provider: ProviderUpstream = {
       versions: async (...request) => list(await providers.versions(...request)),
@@ -68,15 +76,15 @@ export class Origin {
     }
   }
 
-  asInHouse(watch: Watch): InHouseOrigin {
+  asInHouse(watch: MethodInterceptor): InHouseOrigin {
     const store: TombstoneStore = {
       list: async () => [...this.tombstones.values()],
       put: async (tombstone) => void this.tombstones.set(tombstone.item, tombstone),
       delete: async ({ item }) => void this.tombstones.delete(item),
     }
-    const tombstones = new Tombstones(watch('tombstones', store, ['list', 'put', 'delete']))
+    const tombstones = new TombstoneCache(watch('tombstones', store, ['list', 'put', 'delete']))
     const files = {
-      find: async () => ({ places: this.isDeleted ? [] : [VERSION], digests: [] }),
+      find: async () => ({ places: this.isDeleted ? [] : [VERSION_UNDER_TEST], digests: [] }),
       remove: async () => {
         this.isDeleted = true
         return { removed: [], remaining: [] }
@@ -84,9 +92,9 @@ export class Origin {
     }
     return {
       ...this.asRegistry(watch, async () => this.isDeleted || (await tombstones.recent()).size > 0),
-      moduleHosts: [HOST],
-      directoryHosts: [HOST],
-      index: new PublishedIndex(async () => ({ items: [], warnings: [] })),
+      moduleHosts: [ORIGIN_HOST],
+      directoryHosts: [ORIGIN_HOST],
+      index: new PublishedItemIndex(async () => ({ items: [], warnings: [] })),
       tombstones,
       removers: [watch('files', files, ['find', 'remove'])],
       keys: { describe: () => undefined },
@@ -98,7 +106,7 @@ export class Origin {
 }
 
 /** An export needs the complete download metadata. */
-const withLinks: ScriptedUpstream['transformRelease'] = ({ platforms, checksums }) => ({
+const withLinks: ScriptedProviderUpstream['transformRelease'] = ({ platforms, checksums }) => ({
   checksums,
   platforms: platforms.map((each) => {
     if (each.kind !== 'published') return each

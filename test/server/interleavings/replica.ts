@@ -2,20 +2,20 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { gunzipSync } from 'node:zlib'
 import { vi } from 'vitest'
-import { unpackTar } from '../../../src/base/files/tar.ts'
+import { readTarEntries } from '../../../src/base/files/tar.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import type { Config } from '../../../src/config/schema.ts'
-import { SpaceLedger } from '../../../src/server/cache/space/space-ledger.ts'
+import { DiskSpaceLedger } from '../../../src/server/cache/space/space-ledger.ts'
 import * as inHouse from '../../../src/server/in-house/origin.ts'
-import type { createUnpublishing } from '../../../src/server/in-house/unpublishing.ts'
-import { createOperations } from '../../../src/server/startup/admin-operations.ts'
+import type { createUnpublishOperation } from '../../../src/server/in-house/unpublishing.ts'
+import { createAdminOperations } from '../../../src/server/startup/admin-operations.ts'
 import { assembleMirror } from '../../../src/server/startup/assemble-mirror.ts'
-import { OriginUpstreams } from '../../../src/server/startup/origin-upstreams.ts'
+import { OriginUpstreamPool } from '../../../src/server/startup/origin-upstreams.ts'
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
 import * as s3 from '../../../src/server/store/bucket/s3-bucket.ts'
 import * as dataDirectory from '../../../src/server/store/disk/data-directory.ts'
 import * as stateDirectory from '../../../src/server/store/disk/state-directory.ts'
-import { DiskWorkspaces } from '../../../src/server/store/disk/workspaces.ts'
+import { DiskTempWorkspaceFactory } from '../../../src/server/store/disk/workspaces.ts'
 import * as packed from '../../../src/server/upstream/module-source/packed-module.ts'
 import { PackageHasher } from '../../../src/terraform/verify/h1-worker.ts'
 import * as safety from '../../../src/terraform/verify/package-safety.ts'
@@ -23,14 +23,14 @@ import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
 import { MemoryStateStore } from '../store/memory/memory-state-store.ts'
-import type { Origin, Watch } from './origin.ts'
-import type { Scheduler } from './scheduler.ts'
+import type { InMemoryOrigin, MethodInterceptor } from './origin.ts'
+import type { InterleavingScheduler } from './scheduler.ts'
 
 const log = silentLog()
 const nothingToClose = { [Symbol.asyncDispose]: async () => undefined }
 
 /** The state that survives a restart. */
-export class Disk {
+export class InMemoryDisk {
   readonly records = new MemoryRecordStore()
   readonly blobs = new MemoryBlobStore()
   readonly metadata = new MemoryMetadataCache()
@@ -48,23 +48,26 @@ export class Disk {
   }
 }
 
-export interface Surroundings {
+export interface ReplicaEnvironment {
   readonly config: Config
-  readonly scheduler: Scheduler
-  readonly origin: Origin
+  readonly scheduler: InterleavingScheduler
+  readonly origin: InMemoryOrigin
   readonly bucket: Bucket
   readonly now: () => number
 }
 
-export type Replica = Awaited<ReturnType<typeof startReplica>>
+export type InMemoryReplica = Awaited<ReturnType<typeof startInMemoryReplica>>
 
 /**
  * Starts a mirror with the production wiring, but without listeners and periodic work. Only its edges are replaced:
  * the disk, the bucket, the origin and the worker threads. Starts must not overlap. The caller restores the mocks.
  */
-export async function startReplica(disk: Disk, { config, scheduler, origin, bucket, now }: Surroundings) {
+export async function startInMemoryReplica(
+  disk: InMemoryDisk,
+  { config, scheduler, origin, bucket, now }: ReplicaEnvironment,
+) {
   const process = { hasCrashed: false }
-  const watch: Watch = (...target) => scheduler.watch(process, ...target)
+  const watch: MethodInterceptor = (...target) => scheduler.watch(process, ...target)
   // Mocks remember their calls, and with them every earlier mirror.
   vi.clearAllMocks()
   replaceDisk(disk, watch)
@@ -73,10 +76,10 @@ export async function startReplica(disk: Disk, { config, scheduler, origin, buck
   const watchedBucket = watch('bucket', bucket, ['read', 'write', 'download', 'upload', 'stat', 'delete'])
   vi.spyOn(s3, 'openS3Bucket').mockReturnValue(watchedBucket)
   using _arrays = allocateQuickly()
-  const evictBy = vi.spyOn(SpaceLedger.prototype, 'setEvictor')
+  const evictBy = vi.spyOn(DiskSpaceLedger.prototype, 'setEvictor')
 
   const mirror = await assembleMirror({ config, version: '0.0.0-test', now, log })
-  const operations = createOperations(mirror, () => undefined)
+  const operations = createAdminOperations(mirror, () => undefined)
   const configure = await mirror.prepare(config)
   configure()
   await operations.recover()
@@ -93,7 +96,7 @@ export async function startReplica(disk: Disk, { config, scheduler, origin, buck
     /** Does once what a mirror does every few seconds. */
     async catchUp(): Promise<void> {
       await mirror.sharedStore?.changes.poll()
-      void (operations.unpublish as ReturnType<typeof createUnpublishing>).keepFollowing()
+      void (operations.unpublish as ReturnType<typeof createUnpublishOperation>).keepFollowing()
       await scheduler.settle()
       await mirror.sharedStore?.waits.idle()
     },
@@ -104,7 +107,7 @@ export async function startReplica(disk: Disk, { config, scheduler, origin, buck
   }
 }
 
-function replaceDisk({ records, blobs, metadata, state }: Disk, watch: Watch): void {
+function replaceDisk({ records, blobs, metadata, state }: InMemoryDisk, watch: MethodInterceptor): void {
   const journal = async (name: string) => watch(name, await state.journal(name), ['append', 'replace'])
   const create = MemoryBlobStore.prototype.create.bind(blobs)
   blobs.create = async () => watch('incoming', await create(), ['commit'])
@@ -115,7 +118,7 @@ function replaceDisk({ records, blobs, metadata, state }: Disk, watch: Watch): v
     blobs: watch('blobs', blobs, ['create', 'put', 'stat', 'open', 'read', 'localFile', 'delete']),
     records: watch('records', records, ['get', 'put', 'delete', 'children']),
     metadata,
-    workspaces: new DiskWorkspaces(dataDir),
+    workspaces: new DiskTempWorkspaceFactory(dataDir),
     openJournal: journal,
     freeBytes: async () => 1e12,
     measureQuarantine: async () => ({ files: 0, bytes: 0 }),
@@ -132,21 +135,24 @@ function replaceDisk({ records, blobs, metadata, state }: Disk, watch: Watch): v
   }))
 }
 
-function replaceOrigins(origin: Origin, watch: Watch): void {
+function replaceOrigins(origin: InMemoryOrigin, watch: MethodInterceptor): void {
   const { providers, modules } = origin.asRegistry(watch)
   const upstreams = { providersFor: () => providers, modulesFor: () => modules, prepare: async () => () => undefined }
-  vi.spyOn(OriginUpstreams, 'create').mockResolvedValue({ ...upstreams, ...nothingToClose } as never)
+  vi.spyOn(OriginUpstreamPool, 'create').mockResolvedValue({ ...upstreams, ...nothingToClose } as never)
   vi.spyOn(inHouse, 'openInHouseOrigin').mockResolvedValue(origin.asInHouse(watch))
 }
 
 /** The scheduler cannot tell when work in another thread has ended. */
 function replaceThreads(): void {
-  vi.spyOn(safety, 'findUnsafety').mockResolvedValue(undefined)
+  vi.spyOn(safety, 'findZipSafetyProblem').mockResolvedValue(undefined)
   vi.spyOn(PackageHasher.prototype, 'hash').mockResolvedValue({ hashes: [] })
   vi.spyOn(packed, 'openPackedModule').mockImplementation(async ({ bytes, revision }) => {
     const tar = Readable.from([gunzipSync(Buffer.concat(await Array.fromAsync(bytes)))])
     const files = new Map()
-    for await (const { name, size, content } of unpackTar(tar, (cause) => new Error('a damaged module', { cause }))) {
+    for await (const { name, size, content } of readTarEntries(
+      tar,
+      (cause) => new Error('a damaged module', { cause }),
+    )) {
       const whole = await buffer(content)
       files.set(name, { size, executable: false, read: () => Readable.from([whole]) })
     }

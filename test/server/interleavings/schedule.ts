@@ -1,23 +1,34 @@
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { type Check, checkBucket, checkDisk, checkMemory, checkNoOrphans, checkUploaded } from './invariants.ts'
-import type { Disk, Replica } from './replica.ts'
-import { ITEMS, STEPS, type Step } from './steps.ts'
-import { type Setup, World } from './world.ts'
+import {
+  checkBucketInvariants,
+  checkDiskInvariants,
+  checkMemoryMatchesDisk,
+  checkNoOrphanBlobs,
+  checkUploadedToBucket,
+  type InvariantCheck,
+} from './invariants.ts'
+import type { InMemoryDisk, InMemoryReplica } from './replica.ts'
+import { INTERLEAVING_STEPS, type InterleavingStepName, ITEM_NAME_BY_KIND } from './steps.ts'
+import { InterleavingEnvironment, type InterleavingSetup } from './world.ts'
 
-export interface Schedule {
-  readonly setup: Setup
+export interface InterleavingSchedule {
+  readonly setup: InterleavingSetup
   /** Every replica runs these first. */
-  readonly before: readonly Step[]
+  readonly before: readonly InterleavingStepName[]
   /** Runs at the first replica, until it reaches the point with the index `holdAt`. */
-  readonly held: Step
+  readonly held: InterleavingStepName
   readonly holdAt: number
   /** What the last replica does meanwhile, as far as it can. `crash` kills the first replica instead. */
-  readonly beside: readonly Step[] | 'crash'
+  readonly beside: readonly InterleavingStepName[] | 'crash'
 }
 
 /** The points that an operation passes when nothing runs beside it. */
-export async function findPoints({ setup, before, held }: Omit<Schedule, 'holdAt' | 'beside'>): Promise<string[]> {
-  await using world = await World.open(setup)
+export async function findPausePoints({
+  setup,
+  before,
+  held,
+}: Omit<InterleavingSchedule, 'holdAt' | 'beside'>): Promise<string[]> {
+  await using world = await InterleavingEnvironment.open(setup)
   const run = new Run(world)
   await run.prepare(before)
   world.scheduler.holdAt(Infinity)
@@ -27,8 +38,14 @@ export async function findPoints({ setup, before, held }: Omit<Schedule, 'holdAt
 }
 
 /** Returns the invariants that a schedule breaks. */
-export async function play({ setup, before, held, holdAt, beside }: Schedule): Promise<Set<string>> {
-  await using world = await World.open(setup)
+export async function runInterleaving({
+  setup,
+  before,
+  held,
+  holdAt,
+  beside,
+}: InterleavingSchedule): Promise<Set<string>> {
+  await using world = await InterleavingEnvironment.open(setup)
   const { scheduler } = world
   const run = new Run(world)
   await run.prepare(before)
@@ -51,20 +68,20 @@ export async function play({ setup, before, held, holdAt, beside }: Schedule): P
 /** Performs steps, and checks the invariants that depend on what has happened so far. */
 class Run {
   readonly broken = new Set<string>()
-  readonly #world: World
+  readonly #world: InterleavingEnvironment
   readonly #item: string
-  readonly #started: Step[] = []
+  readonly #started: InterleavingStepName[] = []
   /** The disks whose mirror has confirmed the pin, and whether they have had the item since. */
-  readonly #pinned = new Map<Disk, boolean>()
+  readonly #pinned = new Map<InMemoryDisk, boolean>()
   readonly #digests = new Set<unknown>()
-  readonly #check: Check = (holds, invariant) => void (holds || this.broken.add(invariant))
+  readonly #check: InvariantCheck = (holds, invariant) => void (holds || this.broken.add(invariant))
 
-  constructor(world: World) {
+  constructor(world: InterleavingEnvironment) {
     this.#world = world
-    this.#item = ITEMS[world.setup.kind]
+    this.#item = ITEM_NAME_BY_KIND[world.setup.kind]
   }
 
-  async prepare(steps: readonly Step[]): Promise<void> {
+  async prepare(steps: readonly InterleavingStepName[]): Promise<void> {
     for (const step of steps) {
       for (const replica of [...this.#world.replicas]) await this.perform([step], replica)
       await this.#world.scheduler.settle()
@@ -72,12 +89,12 @@ class Run {
     await this.checkDisks()
   }
 
-  async perform(steps: readonly Step[], replica: Replica): Promise<void> {
+  async perform(steps: readonly InterleavingStepName[], replica: InMemoryReplica): Promise<void> {
     for (const step of steps) {
       this.#started.push(step)
       const wasPinned = this.#pinned.has(replica.disk)
       try {
-        const result = await STEPS[step](replica, this.#world)
+        const result = await INTERLEAVING_STEPS[step](replica, this.#world)
         if (step === 'fetch') this.#digests.add(result)
         if (step === 'pin' && !wasPinned) this.#pinned.set(replica.disk, replica.mirror.inventory.has(this.#item))
         if (wasPinned && /^(fetch$|import)/.test(step)) this.#pinned.set(replica.disk, true)
@@ -91,7 +108,7 @@ class Run {
   /** Checks the invariants that must always hold, because the process may be killed at any time. */
   async checkDisks(): Promise<void> {
     for (const replica of this.#world.replicas) {
-      const digest = (await checkDisk(replica, this.#world, this.#check)).get(this.#item)
+      const digest = (await checkDiskInvariants(replica, this.#world, this.#check)).get(this.#item)
       if (digest !== undefined) this.#digests.add(digest)
       const isOverruled =
         this.#has(/^unpublish/) ||
@@ -105,24 +122,26 @@ class Run {
     const world = this.#world
     // The replica that crashed may never come back.
     await world.converge()
-    if (world.last !== world.first) await checkBucket(world.last, world, this.#check)
+    if (world.last !== world.first) await checkBucketInvariants(world.last, world, this.#check)
     await world.restart(world.first)
     await world.converge()
-    await checkMemory(world.first, world, this.#check)
+    await checkMemoryMatchesDisk(world.first, world, this.#check)
     await this.perform(['sweep'], world.first)
   }
 
-  async checkEnd(raced: readonly Step[]): Promise<void> {
+  async checkEnd(raced: readonly InterleavingStepName[]): Promise<void> {
     const world = this.#world
     await world.converge()
     await this.checkDisks()
     // After a crash, an upload resumes when the version is next used. An unpublished version must not be uploaded.
-    if (raced.length > 0 && world.origin.tombstones.size === 0) await checkUploaded(world.first, world, this.#check)
+    if (raced.length > 0 && world.origin.tombstones.size === 0)
+      await checkUploadedToBucket(world.first, world, this.#check)
     const isPurged = raced.some((step) => /^(purge|forget)/.test(step)) && !this.#has(/^pin/)
     const isFetched = raced.some((step) => /^(fetch$|import|accept)/.test(step))
     const isUnpublished = world.origin.tombstones.size > 0 || (world.origin.isDeleted && !this.#has(/^import/))
     for (const replica of world.replicas) {
-      for (const invariant of [checkMemory, checkNoOrphans, checkBucket]) await invariant(replica, world, this.#check)
+      for (const invariant of [checkMemoryMatchesDisk, checkNoOrphanBlobs, checkBucketInvariants])
+        await invariant(replica, world, this.#check)
       const isCached = replica.mirror.inventory.has(this.#item)
       this.#check(!isCached || !isPurged || isFetched, 'a purged item is gone')
     }
@@ -134,7 +153,7 @@ class Run {
   }
 
   /** True for the errors that are a correct result. */
-  #mayFail(step: Step, code: string): boolean {
+  #mayFail(step: InterleavingStepName, code: string): boolean {
     if (code === 'ITEM_NOT_FOUND') return /^(purge|forget|refresh|accept|unpublish)/.test(step)
     if (/^(CHECKSUM_MISMATCH|RELEASE_CHANGED|ACCEPT_REQUIRED)$/.test(code)) return this.#has(/^republish/)
     // An operator is told to repeat an import or a refresh whose version was forgotten or replaced meanwhile.

@@ -4,12 +4,12 @@ import { setImmediate } from 'node:timers/promises'
 const QUIET_TURNS = 6
 
 /** A process, whose calls have no effect once it has crashed. */
-export interface Caller {
+export interface SimulatedProcess {
   hasCrashed: boolean
 }
 
 /** Intercepts every call that leaves a mirror, and can pause one. Callees are in memory, so the order is repeatable. */
-export class Scheduler {
+export class InterleavingScheduler {
   /** The moments before and after each call since the last `holdAt`, as `before records.put(KEY)`. */
   points: string[] = []
   #hold: { index: number; resumed: Promise<void> } | undefined
@@ -32,7 +32,7 @@ export class Scheduler {
   }
 
   /** `target`, with a point before and after each call of `methods`. */
-  watch<T extends object>(caller: Caller, label: string, target: T, methods: readonly (keyof T)[]): T {
+  watch<T extends object>(caller: SimulatedProcess, label: string, target: T, methods: readonly (keyof T)[]): T {
     return new Proxy(target, {
       get: (_, key) => {
         const member = Reflect.get(target, key)
@@ -51,7 +51,7 @@ export class Scheduler {
     })
   }
 
-  async #pass(caller: Caller, name: string): Promise<void> {
+  async #pass(caller: SimulatedProcess, name: string): Promise<void> {
     const index = this.points.push(name) - 1
     if (index === this.#hold?.index) await this.#hold.resumed
     if (caller.hasCrashed) throw new Error('this process has crashed')

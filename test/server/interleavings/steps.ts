@@ -1,35 +1,35 @@
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { ownCall } from '../../../src/server/mirror/call.ts'
-import { formatItemAddress, type ItemKind, parseFullAddress } from '../../../src/terraform/protocol/item-address.ts'
+import { createInternalContext } from '../../../src/server/mirror/call.ts'
+import { formatItemAddress, type ItemKind, parseFullItemAddress } from '../../../src/terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
-import { HOST, TWIN, VERSION } from './origin.ts'
-import type { Replica } from './replica.ts'
-import { World } from './world.ts'
+import { ORIGIN_HOST, SAME_CONTENT_VERSION, VERSION_UNDER_TEST } from './origin.ts'
+import type { InMemoryReplica } from './replica.ts'
+import { InterleavingEnvironment } from './world.ts'
 
 const never = new AbortController().signal
-const ADDRESSES = { provider: `${HOST}/acme/widget`, module: `${HOST}/acme/net/aws` }
+const ADDRESSES = { provider: `${ORIGIN_HOST}/acme/widget`, module: `${ORIGIN_HOST}/acme/net/aws` }
 /** The item that `fetch`, `import` and `pin` are about. */
-export const ITEMS = {
-  provider: `${ADDRESSES.provider} ${VERSION} linux_amd64`,
-  module: `${ADDRESSES.module} ${VERSION}`,
+export const ITEM_NAME_BY_KIND = {
+  provider: `${ADDRESSES.provider} ${VERSION_UNDER_TEST} linux_amd64`,
+  module: `${ADDRESSES.module} ${VERSION_UNDER_TEST}`,
 }
 
-export function versionOf({ setup }: World, version = VERSION) {
-  return { ...parseFullAddress(ADDRESSES[setup.kind]), version: assertVersion(version) }
+export function getTestItemVersion({ setup }: InterleavingEnvironment, version = VERSION_UNDER_TEST) {
+  return { ...parseFullItemAddress(ADDRESSES[setup.kind]), version: assertVersion(version) }
 }
 
 /** What clients, operators, origins and time do to a mirror. */
-export const STEPS = {
-  fetch: (replica, world) => download(replica, versionOf(world)),
-  'fetch another platform': (replica, world) => download(replica, versionOf(world), 'linux_arm64'),
-  'fetch a twin': (replica, world) => download(replica, versionOf(world, TWIN)),
+export const INTERLEAVING_STEPS = {
+  fetch: (replica, world) => download(replica, getTestItemVersion(world)),
+  'fetch another platform': (replica, world) => download(replica, getTestItemVersion(world), 'linux_arm64'),
+  'fetch a twin': (replica, world) => download(replica, getTestItemVersion(world, SAME_CONTENT_VERSION)),
   pin: ({ operations }, { setup }) =>
-    operations.pins.put('set', { items: [ITEMS[setup.kind]], lockFiles: [], jobs: [] }),
-  purge: ({ operations }, world) => operations.purge.purge(versionOf(world), { forget: false }),
-  forget: ({ operations }, world) => operations.purge.purge(versionOf(world), { forget: true }),
+    operations.pins.put('set', { items: [ITEM_NAME_BY_KIND[setup.kind]], lockFiles: [], jobs: [] }),
+  purge: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: false }),
+  forget: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: true }),
   refresh: (replica, world) => refresh(replica, world, { accept: false }),
   accept: (replica, world) => refresh(replica, world, { accept: true }),
   evict: ({ evict }) => evict({ urgent: true, bytes: Infinity }),
@@ -40,37 +40,45 @@ export const STEPS = {
   },
   import: (replica, { setup }) => importFile(replica, setup.kind, 'export'),
   'import a directory': (replica, { setup }) => importFile(replica, setup.kind, 'mirror'),
-  unpublish: ({ operations }, world) => operations.unpublish.run(versionOf(world), { forget: false }),
-  'unpublish and forget': ({ operations }, world) => operations.unpublish.run(versionOf(world), { forget: true }),
+  unpublish: ({ operations }, world) => operations.unpublish.run(getTestItemVersion(world), { forget: false }),
+  'unpublish and forget': ({ operations }, world) =>
+    operations.unpublish.run(getTestItemVersion(world), { forget: true }),
   sync: async ({ mirror }) => await mirror.sharedStore?.changes.poll(),
   republish: (_, { origin }) => origin.publish(),
   expire: async (_, { clock }) => clock.advance(3_600_000),
   restart: (replica, world) => world.restart(replica),
-} satisfies Record<string, (replica: Replica, world: World) => Promise<unknown>>
+} satisfies Record<string, (replica: InMemoryReplica, world: InterleavingEnvironment) => Promise<unknown>>
 
-export type Step = keyof typeof STEPS
+export type InterleavingStepName = keyof typeof INTERLEAVING_STEPS
 
 /** Returns the digest of what a client gets. */
-async function download({ mirror }: Replica, id: ReturnType<typeof versionOf>, platform = 'linux_amd64') {
+async function download(
+  { mirror }: InMemoryReplica,
+  id: ReturnType<typeof getTestItemVersion>,
+  platform = 'linux_amd64',
+) {
   const { providers, modules, view } = mirror
   const { value } = await (id.kind === 'provider'
-    ? providers.openArchive(view, { ...id, platform: parsePlatform(platform) }, ownCall())
-    : modules.openLatestArchive(view, id, ownCall()))
+    ? providers.openArchive(view, { ...id, platform: parsePlatform(platform) }, createInternalContext())
+    : modules.openLatestArchive(view, id, createInternalContext()))
   await using blob = value
   return blob.digest
 }
 
-function refresh({ operations }: Replica, world: World, options: { accept: boolean }) {
-  return operations.refresh.refresh({ address: formatItemAddress(versionOf(world)), version: VERSION }, options)
+function refresh({ operations }: InMemoryReplica, world: InterleavingEnvironment, options: { accept: boolean }) {
+  return operations.refresh.refresh(
+    { address: formatItemAddress(getTestItemVersion(world)), version: VERSION_UNDER_TEST },
+    options,
+  )
 }
 
 const exportFiles = new Map<string, Buffer>()
 
 /** Has another mirror export what the origin published first. Call it before any step. */
-export async function prepareExports(): Promise<void> {
+export async function prepareExportFixtures(): Promise<void> {
   for (const kind of ['provider', 'module'] as const) {
-    await using world = await World.open({ kind })
-    await STEPS.fetch(world.first, world)
+    await using world = await InterleavingEnvironment.open({ kind })
+    await INTERLEAVING_STEPS.fetch(world.first, world)
     for (const layout of ['export', 'mirror'] as const) {
       const prepared = await world.first.operations.export.prepare({ prefix: '', layout }, never)
       exportFiles.set(`${kind} ${layout}`, await buffer(prepared.archive()))
@@ -78,7 +86,7 @@ export async function prepareExports(): Promise<void> {
   }
 }
 
-async function importFile({ operations }: Replica, kind: ItemKind, layout: 'export' | 'mirror'): Promise<void> {
+async function importFile({ operations }: InMemoryReplica, kind: ItemKind, layout: 'export' | 'mirror'): Promise<void> {
   const {
     items: [item],
   } = await operations.import.importArchive(Readable.from([exportFiles.get(`${kind} ${layout}`)]), never, { layout })

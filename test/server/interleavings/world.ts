@@ -2,13 +2,13 @@ import { tmpdir } from 'node:os'
 import { loadConfig } from '../../../src/config/load.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import type { ItemKind } from '../../../src/terraform/protocol/item-address.ts'
-import { StillClock } from '../mirror/parts-fixture.ts'
+import { ManualClock } from '../mirror/parts-fixture.ts'
 import { createMemoryBucket } from '../store/memory/memory-bucket.ts'
-import { HOST, Origin } from './origin.ts'
-import { Disk, type Replica, type Surroundings, startReplica } from './replica.ts'
-import { Scheduler } from './scheduler.ts'
+import { InMemoryOrigin, ORIGIN_HOST } from './origin.ts'
+import { InMemoryDisk, type InMemoryReplica, type ReplicaEnvironment, startInMemoryReplica } from './replica.ts'
+import { InterleavingScheduler } from './scheduler.ts'
 
-export interface Setup {
+export interface InterleavingSetup {
   readonly kind: ItemKind
   readonly isInHouse?: boolean
   /** How many replicas share a bucket. Undefined for a mirror without one. */
@@ -16,47 +16,47 @@ export interface Setup {
 }
 
 /** An origin, and one mirror or two replicas. */
-export class World implements Surroundings, AsyncDisposable {
-  readonly scheduler = new Scheduler()
-  readonly origin = new Origin()
+export class InterleavingEnvironment implements ReplicaEnvironment, AsyncDisposable {
+  readonly scheduler = new InterleavingScheduler()
+  readonly origin = new InMemoryOrigin()
   readonly bucket = createMemoryBucket()
-  readonly clock = new StillClock()
+  readonly clock = new ManualClock()
   readonly now = this.clock.now
-  readonly replicas: Replica[] = []
-  readonly setup: Setup
+  readonly replicas: InMemoryReplica[] = []
+  readonly setup: InterleavingSetup
   readonly config: Config
 
-  private constructor(setup: Setup, config: Config) {
+  private constructor(setup: InterleavingSetup, config: Config) {
     this.setup = setup
     this.config = config
   }
 
-  static async open(setup: Setup): Promise<World> {
+  static async open(setup: InterleavingSetup): Promise<InterleavingEnvironment> {
     const config = configs.get(setup) ?? (await configure(setup))
     configs.set(setup, config)
-    const world = new World(setup, config)
+    const world = new InterleavingEnvironment(setup, config)
     await world.origin.publish()
-    for (const disk of setup.replicas === 2 ? [new Disk(), new Disk()] : [new Disk()]) {
-      world.replicas.push(await startReplica(disk, world))
+    for (const disk of setup.replicas === 2 ? [new InMemoryDisk(), new InMemoryDisk()] : [new InMemoryDisk()]) {
+      world.replicas.push(await startInMemoryReplica(disk, world))
     }
     for (const { mirror } of world.replicas) await mirror.sharedStore?.changes.poll()
     return world
   }
 
-  get first(): Replica {
-    return this.replicas[0] as Replica
+  get first(): InMemoryReplica {
+    return this.replicas[0] as InMemoryReplica
   }
 
   /** The first one, unless there are two. */
-  get last(): Replica {
-    return this.replicas.at(-1) as Replica
+  get last(): InMemoryReplica {
+    return this.replicas.at(-1) as InMemoryReplica
   }
 
-  async restart(replica: Replica): Promise<void> {
+  async restart(replica: InMemoryReplica): Promise<void> {
     await replica.stop()
     // Instead of waiting for `shared.takeoverAfter`.
     for await (const { name } of this.bucket.list('leases/')) await this.bucket.delete(name)
-    this.replicas[this.replicas.indexOf(replica)] = await startReplica(replica.disk, this)
+    this.replicas[this.replicas.indexOf(replica)] = await startInMemoryReplica(replica.disk, this)
   }
 
   /** Lets the running replicas finish their background work, and learn what the others have done. */
@@ -71,11 +71,11 @@ export class World implements Surroundings, AsyncDisposable {
   }
 }
 
-const configs = new Map<Setup, Config>()
+const configs = new Map<InterleavingSetup, Config>()
 
-async function configure({ isInHouse, replicas }: Setup): Promise<Config> {
+async function configure({ isInHouse, replicas }: InterleavingSetup): Promise<Config> {
   const origin = { verification: { signatures: 'whenListed' }, ...(isInHouse && { filesystem: './in-house' }) }
-  const set = [`origins=${JSON.stringify({ [HOST]: origin })}`]
+  const set = [`origins=${JSON.stringify({ [ORIGIN_HOST]: origin })}`]
   if (replicas) set.push('shared.bucket=fleet', `shared.key=${'0123456789abcdef'.repeat(3)}`)
   return await loadConfig({ set, cwd: `${tmpdir()}/interleavings`, env: {} })
 }

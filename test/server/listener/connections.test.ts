@@ -1,10 +1,10 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { expect, test } from 'vitest'
-import { fitOpenFiles } from '../../../src/server/listener/connections.ts'
+import { capConnectionsToUlimit } from '../../../src/server/listener/connections.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
-import { recordingLog } from '../mirror/parts-fixture.ts'
+import { createRecordingLog } from '../mirror/parts-fixture.ts'
 
 test('at maxConnections, idle connections are closed, extra requests get 503, and running requests finish', async () => {
   await using origin = await startOrigin()
@@ -38,6 +38,6 @@ test.each([
   [4_096, 2_048, 1],
   [65_536, 4_096, 0],
 ])('a limit of %d open files allows %d connections', (openFiles, connections, warnings) => {
-  const { log, lines } = recordingLog()
-  expect([fitOpenFiles(4_096, log, openFiles), lines.length]).toEqual([connections, warnings])
+  const { log, lines } = createRecordingLog()
+  expect([capConnectionsToUlimit(4_096, log, openFiles), lines.length]).toEqual([connections, warnings])
 })

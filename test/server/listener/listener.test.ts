@@ -3,7 +3,7 @@ import type { RequestListener } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
-import { openListener } from '../../../src/server/listener/listener.ts'
+import { openHttpListener } from '../../../src/server/listener/listener.ts'
 
 /** Far beyond the test timeout, so a shutdown that waits for it fails the test. */
 const GRACE_MS = 600_000
@@ -13,7 +13,7 @@ test.skipIf(process.platform !== 'linux')(
   async () => {
     const accepted: Socket[] = []
     const both = Promise.withResolvers<void>()
-    const listener = await openListener({
+    const listener = await openHttpListener({
       address: { host: '0.0.0.0', port: 0 },
       key: 'listen',
       identity: undefined,
@@ -44,7 +44,7 @@ test.skipIf(process.platform !== 'linux')(
 
 /** A client that has sent `count` requests at once. */
 async function pipeline(count: number, handle: RequestListener) {
-  const listener = await openListener({
+  const listener = await openHttpListener({
     address: { host: '127.0.0.1', port: 0 },
     key: 'listen',
     identity: undefined,

@@ -5,11 +5,11 @@ import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Listener, openListener } from '../../../src/server/listener/listener.ts'
+import { type HttpListener, openHttpListener } from '../../../src/server/listener/listener.ts'
 
 let directory: string
 let path: string
-const opened: Listener[] = []
+const opened: HttpListener[] = []
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-socket-'))
@@ -20,8 +20,8 @@ afterEach(async () => {
   await rm(directory, { recursive: true, force: true })
 })
 
-async function open(socket = path): Promise<Listener> {
-  const listener = await openListener({
+async function open(socket = path): Promise<HttpListener> {
+  const listener = await openHttpListener({
     address: { socket },
     key: 'admin.listen',
     identity: undefined,

@@ -1,12 +1,12 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { LimitedLabels } from '../../../src/server/metrics/limited-labels.ts'
+import { LabelCardinalityLimiter } from '../../../src/server/metrics/limited-labels.ts'
 
 function create(max: number, idleMs = 100) {
   const clock = { ms: 0 }
   const dropped: string[] = []
   const onDrop = (value: string): void => void dropped.push(value)
-  return { clock, dropped, labels: new LimitedLabels({ max, idleMs, onDrop, now: () => clock.ms }) }
+  return { clock, dropped, labels: new LabelCardinalityLimiter({ max, idleMs, onDrop, now: () => clock.ms }) }
 }
 
 it('metric label values beyond the limit are reported as "other"', () => {

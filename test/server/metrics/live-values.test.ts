@@ -1,18 +1,18 @@
 import { expect, it } from 'vitest'
-import { showLiveValues } from '../../../src/server/metrics/live-values.ts'
+import { registerLiveMetrics } from '../../../src/server/metrics/live-values.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { createTestCa } from '../../fixtures/tls-fixture.ts'
+import { createTempDirectory } from '../store/temp-folder.ts'
 
 const none = { server: undefined, authority: undefined }
 
 it('readiness, item count, disk and certificate gauges are updated at each scrape', async () => {
-  await using directory = await makeTempFolder()
-  const ca = await createTestAuthority()
+  await using directory = await createTempDirectory()
+  const ca = await createTestCa()
   const certificates = { ...none, authority: ca.caPem }
   let ready = false
   const metrics = new Metrics({ origins: [], perProvider: false })
-  showLiveValues(metrics, {
+  registerLiveMetrics(metrics, {
     isReady: () => ready,
     origins: () => [],
     countItems: (kind) => (kind === 'provider' ? 3 : undefined),
@@ -35,7 +35,7 @@ it('readiness, item count, disk and certificate gauges are updated at each scrap
 it('if the disk cannot be measured, only the disk gauges are missing from the metrics', async () => {
   const metrics = new Metrics({ origins: [], perProvider: false })
   const live = { isReady: () => true, origins: () => [], countItems: () => undefined, certificates: () => none }
-  showLiveValues(metrics, { ...live, dataDir: '/nowhere/at/all' })
+  registerLiveMetrics(metrics, { ...live, dataDir: '/nowhere/at/all' })
   metrics.storage.setDiskUsage({ free: 1 })
   const text = await metrics.text()
   expect(text).toMatch(/^terramirror_ready 1$/m)

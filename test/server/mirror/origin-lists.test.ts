@@ -1,21 +1,28 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { CacheResult } from '../../../src/server/mirror/call.ts'
-import { type OriginList, OriginLists } from '../../../src/server/mirror/origin-lists.ts'
+import { type OriginVersionList, VersionListCache } from '../../../src/server/mirror/origin-lists.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
-import { failureOf, freshness, newCall, recordingLog, StillClock, widget } from './parts-fixture.ts'
-import { hang, outage, providerNotFound } from './scripted-upstream.ts'
+import {
+  captureRejection,
+  createRecordingLog,
+  createTestContext,
+  ManualClock,
+  testFreshness,
+  widgetProviderAddress,
+} from './parts-fixture.ts'
+import { hangUntilAborted, originUnreachableError, providerNotFoundError } from './scripted-upstream.ts'
 
 const KEY = 'versions registry.example.test/acme/widget'
 
 /** `copy` identifies the fetch that returned the list. */
-interface TestList extends OriginList {
+interface TestList extends OriginVersionList {
   readonly copy: string
 }
 
-type TestLists = OriginLists<ProviderAddress, TestList>
+type TestLists = VersionListCache<ProviderAddress, TestList>
 
-let clock: StillClock
+let clock: ManualClock
 let cache: MemoryMetadataCache
 let shutdown: AbortController
 let fetched: number
@@ -23,7 +30,7 @@ let backedOff: [string, number][]
 let origin: (signal: AbortSignal) => Promise<string>
 
 beforeEach(() => {
-  clock = new StillClock()
+  clock = new ManualClock()
   cache = new MemoryMetadataCache()
   shutdown = new AbortController()
   fetched = 0
@@ -35,14 +42,14 @@ function listOf(copy: string): TestList {
   return { copy, versions: [], problems: [] }
 }
 
-function createLists(times: Partial<typeof freshness> = {}): TestLists {
-  return new OriginLists<ProviderAddress, TestList>(
+function createLists(times: Partial<typeof testFreshness> = {}): TestLists {
+  return new VersionListCache<ProviderAddress, TestList>(
     {
       cache,
       onBackOff: (hostname, untilMs) => void backedOff.push([hostname, untilMs]),
-      freshness: () => ({ ...freshness, ...times }),
+      freshness: () => ({ ...testFreshness, ...times }),
       now: clock.now,
-      log: recordingLog().log,
+      log: createRecordingLog().log,
       shutdown: shutdown.signal,
     },
     {
@@ -62,19 +69,19 @@ function isTestList(stored: unknown): stored is TestList {
 }
 
 async function get(lists: TestLists, deadlineMs?: number): Promise<CacheResult<string>> {
-  const result = await lists.get(widget, newCall(deadlineMs))
+  const result = await lists.get(widgetProviderAddress, createTestContext(deadlineMs))
   return { ...result, value: result.value.copy }
 }
 
 function goDown(): void {
   origin = async () => {
-    throw outage()
+    throw originUnreachableError()
   }
 }
 
 function respondNotFound(): void {
   origin = async () => {
-    throw providerNotFound(widget)
+    throw providerNotFoundError(widgetProviderAddress)
   }
 }
 
@@ -82,7 +89,7 @@ describe('a fresh version list', () => {
   it('a version list is served from the cache until it expires, also after a restart', async () => {
     const first = createLists()
     expect(await get(first)).toEqual({ value: 'copy 1', outcome: 'miss' })
-    clock.advance(freshness.freshForMs - 1)
+    clock.advance(testFreshness.freshForMs - 1)
     expect(await get(first)).toMatchObject({ value: 'copy 1', outcome: 'hit' })
     expect(await get(createLists())).toMatchObject({ value: 'copy 1', outcome: 'hit' })
     clock.advance(1)
@@ -92,7 +99,7 @@ describe('a fresh version list', () => {
 
   it("a version list's age counts from the start of the request, not from the response", async () => {
     origin = async () => {
-      clock.advance(freshness.freshForMs)
+      clock.advance(testFreshness.freshForMs)
       return 'slow copy'
     }
     const slow = createLists()
@@ -113,18 +120,18 @@ describe('an expired version list', () => {
   it('an expired version list is served stale, with the cause, if the origin is down', async () => {
     const lists = createLists()
     await get(lists)
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     goDown()
     const stale = { value: 'copy 1', outcome: 'stale', reason: { code: 'UPSTREAM_UNREACHABLE' } }
-    expect(await get(lists)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs })
+    expect(await get(lists)).toMatchObject({ ...stale, staleForMs: testFreshness.freshForMs })
     clock.advance(1)
-    expect(await get(lists)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs + 1 })
+    expect(await get(lists)).toMatchObject({ ...stale, staleForMs: testFreshness.freshForMs + 1 })
   })
 
   it('a version list is served stale after the grace period if the origin hangs, and the refresh continues', async () => {
     const lists = createLists()
     await get(lists)
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     const gate = Promise.withResolvers<string>()
     origin = () => gate.promise
     const startedAt = performance.now()
@@ -132,9 +139,9 @@ describe('an expired version list', () => {
       value: 'copy 1',
       outcome: 'stale',
       reason: { code: 'UPSTREAM_TIMEOUT', fields: { host: 'registry.example.test' } },
-      staleForMs: freshness.freshForMs,
+      staleForMs: testFreshness.freshForMs,
     })
-    expect(performance.now() - startedAt).toBeGreaterThan(freshness.graceMs - 5)
+    expect(performance.now() - startedAt).toBeGreaterThan(testFreshness.graceMs - 5)
     gate.resolve('late copy')
     await lists.idle()
     expect(await get(lists)).toMatchObject({ value: 'late copy', outcome: 'hit' })
@@ -144,11 +151,11 @@ describe('an expired version list', () => {
   it('after a failed refresh, a version list is served stale without origin requests during the backoff', async () => {
     const lists = createLists()
     await get(lists)
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     goDown()
     await get(lists)
-    expect(backedOff).toEqual([['registry.example.test', clock.nowMs + freshness.backOffMs]])
-    clock.advance(freshness.backOffMs - 1)
+    expect(backedOff).toEqual([['registry.example.test', clock.nowMs + testFreshness.backOffMs]])
+    clock.advance(testFreshness.backOffMs - 1)
     expect(await get(lists)).toMatchObject({ outcome: 'stale', reason: { code: 'UPSTREAM_UNREACHABLE' } })
     expect(fetched).toBe(2)
     clock.advance(1)
@@ -163,7 +170,7 @@ describe('an expired version list', () => {
     goDown()
     expect(await get(lists)).toMatchObject({ outcome: 'stale' })
     origin = async () => `copy ${fetched}`
-    await lists.fetch(widget, newCall())
+    await lists.fetch(widgetProviderAddress, createTestContext())
     clock.advance(1_000)
     expect(await get(lists)).toEqual({ value: 'copy 4', outcome: 'miss' })
   })
@@ -171,11 +178,11 @@ describe('an expired version list', () => {
   it("a version list refresh outlives the client's deadline, and is aborted at shutdown", async () => {
     const lists = createLists()
     await get(lists)
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     let seen: AbortSignal | undefined
     origin = (signal) => {
       seen = signal
-      return hang(signal)
+      return hangUntilAborted(signal)
     }
     await get(lists, 5)
     expect(seen?.aborted).toBe(false)
@@ -190,7 +197,7 @@ describe('an uncached version list', () => {
     const lists = createLists()
     const gate = Promise.withResolvers<string>()
     origin = () => gate.promise
-    expect(await failureOf(get(lists, 20))).toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
+    expect(await captureRejection(get(lists, 20))).toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
     const next = get(lists)
     gate.resolve('late copy')
     expect(await next).toEqual({ value: 'late copy', outcome: 'coalesced' })
@@ -200,7 +207,7 @@ describe('an uncached version list', () => {
   it('an origin outage is reported to the client, and never cached', async () => {
     const lists = createLists()
     goDown()
-    expect(await failureOf(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+    expect(await captureRejection(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
     expect(await cache.get(KEY)).toBeUndefined()
     origin = async () => 'back again'
     expect(await get(lists)).toEqual({ value: 'back again', outcome: 'miss' })
@@ -211,7 +218,7 @@ describe('an uncached version list', () => {
     origin = async () => {
       throw new TypeError('a bug')
     }
-    expect(await failureOf(get(lists))).toBeInstanceOf(TypeError)
+    expect(await captureRejection(get(lists))).toBeInstanceOf(TypeError)
     expect(await cache.get(KEY)).toBeUndefined()
   })
 })
@@ -220,9 +227,9 @@ describe('a 404 from the origin', () => {
   it('a 404 for a version list is cached briefly, also across a restart', async () => {
     const lists = createLists()
     respondNotFound()
-    expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
-    clock.advance(freshness.notFoundForMs - 1)
-    expect(await failureOf(get(createLists()))).toMatchObject({
+    expect(await captureRejection(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
+    clock.advance(testFreshness.notFoundForMs - 1)
+    expect(await captureRejection(get(createLists()))).toMatchObject({
       code: 'PROVIDER_NOT_FOUND',
       message: 'registry.example.test/acme/widget: 404',
       fields: { address: 'registry.example.test/acme/widget', upstreamStatus: 404 },
@@ -236,20 +243,20 @@ describe('a 404 from the origin', () => {
   it('a 404 from the origin replaces an expired version list, which is not served stale', async () => {
     const lists = createLists()
     await get(lists)
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     respondNotFound()
-    expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
-    expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
+    expect(await captureRejection(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
+    expect(await captureRejection(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
     expect(fetched).toBe(2)
   })
 
   it('an expired 404 is not served during a later outage', async () => {
     const lists = createLists()
     respondNotFound()
-    await failureOf(get(lists))
-    clock.advance(freshness.notFoundForMs)
+    await captureRejection(get(lists))
+    clock.advance(testFreshness.notFoundForMs)
     goDown()
-    expect(await failureOf(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+    expect(await captureRejection(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
   })
 })
 
@@ -267,7 +274,7 @@ describe('a clock that is set back', () => {
   it('a cached 404 expires when the clock is set back', async () => {
     const lists = createLists()
     respondNotFound()
-    await failureOf(get(lists))
+    await captureRejection(get(lists))
     clock.advance(-year)
     origin = async () => 'there'
     expect(await get(lists)).toMatchObject({ value: 'there' })
@@ -276,7 +283,7 @@ describe('a clock that is set back', () => {
   it('setting the clock back does not prolong the backoff after an outage', async () => {
     const lists = createLists()
     await get(lists)
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     goDown()
     await get(lists)
     clock.advance(-year)
@@ -286,7 +293,7 @@ describe('a clock that is set back', () => {
 })
 
 describe('invalid cache entries', () => {
-  const at = new StillClock().now()
+  const at = new ManualClock().now()
   const foreign: unknown[] = [
     'text',
     null,
@@ -317,6 +324,6 @@ it("each provider's version list is cached separately", async () => {
   const lists = createLists()
   await get(lists)
   expect(await cache.get(KEY)).toEqual({ at: clock.now(), value: listOf('copy 1') })
-  const other = { ...widget, type: 'other' }
-  expect(await lists.get(other, newCall())).toEqual({ value: listOf('copy 2'), outcome: 'miss' })
+  const other = { ...widgetProviderAddress, type: 'other' }
+  expect(await lists.get(other, createTestContext())).toEqual({ value: listOf('copy 2'), outcome: 'miss' })
 })

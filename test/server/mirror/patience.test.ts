@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { waitForOrigin } from '../../../src/server/mirror/patience.ts'
+import { retryWhileOriginBusy } from '../../../src/server/mirror/patience.ts'
 
 const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }
 const slow = () => new MirrorError('UPSTREAM_TIMEOUT', 'slow', fields)
@@ -20,12 +20,12 @@ const limits = { rateLimitMs: 60_000, slowMs: 2_500, signal: new AbortController
 
 test('a rate-limited origin request is retried when the limit ends, and not before', async () => {
   const startedAt = performance.now()
-  expect(await waitForOrigin(failing(limited(1_500)), limits)).toBe('done')
+  expect(await retryWhileOriginBusy(failing(limited(1_500)), limits)).toBe('done')
   expect(performance.now() - startedAt).toBeGreaterThan(1_490)
 })
 
 test('an origin request that timed out is retried', async () => {
-  expect(await waitForOrigin(failing(slow()), limits)).toBe('done')
+  expect(await retryWhileOriginBusy(failing(slow()), limits)).toBe('done')
 })
 
 test.each([
@@ -33,18 +33,18 @@ test.each([
   ['a request to an unreachable origin', new MirrorError('UPSTREAM_UNREACHABLE', 'down', fields)],
 ])('%s fails without a retry', async (_, error) => {
   const work = failing(error)
-  await expect(waitForOrigin(work, limits)).rejects.toBe(error)
+  await expect(retryWhileOriginBusy(work, limits)).rejects.toBe(error)
   expect(work).toHaveBeenCalledTimes(1)
 })
 
 test('retries stop if the origin keeps timing out', async () => {
   const work = failing(...Array.from({ length: 10 }, slow))
-  await expect(waitForOrigin(work, limits)).rejects.toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
+  await expect(retryWhileOriginBusy(work, limits)).rejects.toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
 })
 
 test("aborting the wait for a rate limit rejects with the signal's reason", async () => {
   const cancelled = new AbortController()
-  const result = waitForOrigin(failing(limited(30_000)), { ...limits, signal: cancelled.signal })
+  const result = retryWhileOriginBusy(failing(limited(30_000)), { ...limits, signal: cancelled.signal })
   cancelled.abort(new Error('cancelled'))
   await expect(result).rejects.toThrow('cancelled')
 })

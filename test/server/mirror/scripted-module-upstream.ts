@@ -1,28 +1,28 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { Inventory } from '../../../src/server/cache/inventory/inventory.ts'
+import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
 import type { ModuleId } from '../../../src/server/cache/item-name.ts'
-import { CachedModules } from '../../../src/server/mirror/modules/cached-modules.ts'
-import { ModuleArchives } from '../../../src/server/mirror/modules/module-archives.ts'
-import { ModuleFetches } from '../../../src/server/mirror/modules/module-fetch.ts'
-import { ModuleLists } from '../../../src/server/mirror/modules/module-lists.ts'
+import { ModuleStore } from '../../../src/server/mirror/modules/cached-modules.ts'
+import { ModuleArchiveCache } from '../../../src/server/mirror/modules/module-archives.ts'
+import { ModuleFetcher } from '../../../src/server/mirror/modules/module-fetch.ts'
+import { ModuleVersionLists } from '../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
-import { Modules } from '../../../src/server/mirror/modules/modules.ts'
-import { SINGLE_MIRROR } from '../../../src/server/mirror/single-mirror.ts'
-import type { BlobHolds } from '../../../src/server/store/blob-holds.ts'
+import { ModuleService } from '../../../src/server/mirror/modules/modules.ts'
+import { NO_OP_FLEET } from '../../../src/server/mirror/single-mirror.ts'
+import type { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
-import type { ModuleTree, ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
+import type { ModuleFileTree, ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
 import type { UpstreamRequest } from '../../../src/server/upstream/provider-upstream.ts'
 import { parseModuleAddressText } from '../../../src/terraform/protocol/module-address.ts'
-import type { ModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
-import { parseRemoteSource } from '../../../src/terraform/protocol/module-source.ts'
+import type { ModuleDownloadLocation } from '../../../src/terraform/protocol/module-location.ts'
+import { parseRemoteModuleSource } from '../../../src/terraform/protocol/module-source.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
-import { createHolds } from '../cache/inventory/stock-fixture.ts'
+import { createBlobHolds } from '../cache/inventory/stock-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
-import { freshness, recordingLog, StillClock, sourcesOf } from './parts-fixture.ts'
+import { createRecordingLog, createUpstreamAvailability, ManualClock, testFreshness } from './parts-fixture.ts'
 
 /** A fake upstream for a module with a single file, which the test controls. */
 export class ScriptedModuleUpstream implements ModuleUpstream {
@@ -48,11 +48,11 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
     return { versions, problems: [] }
   }
 
-  async locate(): Promise<ModuleLocation> {
-    return { source: parseRemoteSource(this.location), withOriginToken: false, isArchive: true }
+  async locate(): Promise<ModuleDownloadLocation> {
+    return { source: parseRemoteModuleSource(this.location), withOriginToken: false, isArchive: true }
   }
 
-  async open(_location: ModuleLocation, { signal }: UpstreamRequest): Promise<ModuleTree> {
+  async open(_location: ModuleDownloadLocation, { signal }: UpstreamRequest): Promise<ModuleFileTree> {
     this.opened += 1
     this.concurrent += 1
     this.maxConcurrent = Math.max(this.maxConcurrent, this.concurrent)
@@ -85,45 +85,45 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
   }
 }
 
-export function moduleId(name: string, version = '1.0.0'): ModuleId {
+export function createAcmeModuleId(name: string, version = '1.0.0'): ModuleId {
   return { address: parseModuleAddressText(`registry.example.test/acme/${name}/aws`), version: assertVersion(version) }
 }
 
-export function outage(): MirrorError {
+export function moduleHostUnreachableError(): MirrorError {
   const fields = { host: 'files.example.test', upstreamUrl: 'https://files.example.test/a.tar.gz' }
   return new MirrorError('UPSTREAM_UNREACHABLE', 'no connection', fields)
 }
 
 /** The use case over memory and one scripted upstream. */
-export function createModuleParts(
+export function createModuleTestParts(
   options: {
     filesMs?: number
     records?: RecordStore
     blobs?: BlobStore
-    inventory?: Inventory
-    holds?: BlobHolds
+    inventory?: CacheInventory
+    holds?: BlobHoldTracker
     isSealed?: boolean
   } = {},
 ) {
   const { filesMs, isSealed = false } = options
   const upstream = new ScriptedModuleUpstream()
-  const clock = new StillClock()
-  const { log, lines } = recordingLog()
+  const clock = new ManualClock()
+  const { log, lines } = createRecordingLog()
   const { now } = clock
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
   const shutdown = new AbortController().signal
-  const { inventory = new Inventory({ log }), holds = createHolds(inventory, blobs) } = options
-  const moduleStore = new CachedModules({ records, inventory, holds, log })
+  const { inventory = new CacheInventory({ log }), holds = createBlobHolds(inventory, blobs) } = options
+  const moduleStore = new ModuleStore({ records, inventory, holds, log })
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
-  const single = { sources: sourcesOf(upstreamFor), fleet: SINGLE_MIRROR.modules }
-  const lists = new ModuleLists({
+  const single = { sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
+  const lists = new ModuleVersionLists({
     ...single,
-    fleet: SINGLE_MIRROR.moduleVersions,
+    fleet: NO_OP_FLEET.moduleVersions,
     moduleStore,
     upstreamFor,
     cache,
-    freshness: () => freshness,
+    freshness: () => testFreshness,
     shutdown,
     now,
     log,
@@ -135,23 +135,23 @@ export function createModuleParts(
     downloading: () => undefined,
   }
   const recorder = new ModuleRecorder({ ...single, moduleStore, holds, blobs, now, log })
-  const fetches = new ModuleFetches({
+  const fetches = new ModuleFetcher({
     ...single,
     ...{ moduleStore, lists, recorder, upstreamFor, shutdown, observer, now, log },
     ...(filesMs === undefined ? {} : { filesMs }),
   })
   const used: string[] = []
   const usage = { touch: (name: string, hits = 1): void => void used.push(`${name} ${hits}`) }
-  const archives = new ModuleArchives({
+  const archives = new ModuleArchiveCache({
     ...single,
     moduleStore,
     fetches,
     blobs,
     now,
     log,
-    freshness: () => freshness,
+    freshness: () => testFreshness,
   })
-  const modules = new Modules({ ...single, lists, archives, usage })
+  const modules = new ModuleService({ ...single, lists, archives, usage })
   return {
     ...{ used, upstream, clock, blobs, holds, records, inventory },
     ...{ moduleStore, lists, recorder, archives, modules, lines, observed },

@@ -2,33 +2,33 @@ import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
 import type { JsonObject } from '../../../src/base/json.ts'
 import type {
-  ArchivePiece,
+  ArchiveChunk,
   ArchiveStream,
+  ProviderReleaseQuery,
   ProviderUpstream,
-  ReleaseQuery,
   UpstreamRequest,
 } from '../../../src/server/upstream/provider-upstream.ts'
 import { assertSha256, type PackageHash, type Sha256 } from '../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
-import type { ProviderVersions } from '../../../src/terraform/protocol/provider-versions.ts'
+import type { ProviderVersionList } from '../../../src/terraform/protocol/provider-versions.ts'
 import type {
-  ChecksumsClaim,
-  PlatformClaim,
+  PlatformFetchResult,
   PublishedPlatform,
-  ReleaseClaim,
+  UnverifiedChecksums,
+  UnverifiedRelease,
 } from '../../../src/terraform/protocol/release-claim.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
-import type { OriginKey } from '../../fixtures/origin/origin-key.ts'
+import type { OriginSigningKey } from '../../fixtures/origin/origin-key.ts'
 
 /** The time of all signatures. It is before the start time of `ManualClock`, whatever the real time is. */
 const SIGNED_AT = new Date('2026-11-01T00:00:00Z')
-export const KEY_MADE_AT = new Date('2026-01-01T00:00:00Z')
+export const SIGNING_KEY_CREATED_AT = new Date('2026-01-01T00:00:00Z')
 
-export const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64'] as const
+export const DEFAULT_TEST_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64'] as const
 
 /** What a scripted upstream publishes under one version. */
-export interface Publication {
+export interface ScriptedReleaseOptions {
   /** Default `DEFAULT_TEST_PLATFORMS`. */
   readonly platforms?: readonly string[]
   /** Platforms that the version list names; default all of `platforms`. */
@@ -36,7 +36,7 @@ export interface Publication {
   /** Another number gives other bytes. */
   readonly generation?: number
   /** The key that signs the release and is listed in its metadata. By default, the release is unsigned. */
-  readonly key?: OriginKey
+  readonly key?: OriginSigningKey
   /** If false, there is no SHA256SUMS, and only the metadata has the digests. */
   readonly sums?: boolean
   /** The bytes of a platform's archive, instead of some that differ by version, platform and generation. */
@@ -47,35 +47,36 @@ export interface Publication {
 }
 
 interface Published {
-  readonly publication: Publication
+  readonly publication: ScriptedReleaseOptions
   readonly files: ReadonlyMap<string, { filename: string; bytes: Buffer; digest: Sha256 }>
-  readonly checksums: ChecksumsClaim | undefined
+  readonly checksums: UnverifiedChecksums | undefined
 }
 
 /** An in-memory upstream that returns releases like a registry, with hooks for tests. */
-export class ScriptedUpstream implements ProviderUpstream {
+export class ScriptedProviderUpstream implements ProviderUpstream {
   /** All requests so far: `versions`, `release linux_amd64 darwin_arm64`, `archive URL`. */
   readonly requests: string[] = []
   /** Platforms whose metadata request returns a 404 or an error. */
   readonly platformFaults = new Map<string, 'absent' | MirrorError>()
   /** Each hook runs before the response. It may throw, wait, or change what is published. */
   beforeVersions: (signal: AbortSignal) => void | Promise<void> = () => undefined
-  beforeRelease: (query: ReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
+  beforeRelease: (query: ProviderReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
   beforeArchive: (url: URL, signal: AbortSignal) => void | Promise<void> = () => undefined
   /** Changes what an archive delivers. */
-  toChunks: (bytes: Buffer, url: URL) => Iterable<ArchivePiece> = halves
+  toChunks: (bytes: Buffer, url: URL) => Iterable<ArchiveChunk> = halves
   /** Changes a release before it is returned. */
-  transformRelease: (release: ReleaseClaim, query: ReleaseQuery) => ReleaseClaim = (release) => release
+  transformRelease: (release: UnverifiedRelease, query: ProviderReleaseQuery) => UnverifiedRelease = (release) =>
+    release
   /** The number of archive streams that are still open. */
   openArchives = 0
   readonly #published = new Map<string, Published>()
 
-  async publish(version: string, publication: Publication = {}): Promise<void> {
-    const { platforms = PLATFORMS, generation = 1, key, sums = true } = publication
+  async publish(version: string, publication: ScriptedReleaseOptions = {}): Promise<void> {
+    const { platforms = DEFAULT_TEST_PLATFORMS, generation = 1, key, sums = true } = publication
     const files = new Map(
       platforms.map((platform) => {
         const bytes = publication.bytes?.(platform) ?? Buffer.from(`${version} ${platform} generation ${generation}`)
-        return [platform, { filename: `widget_${version}_${platform}.zip`, bytes, digest: sha256(bytes) }]
+        return [platform, { filename: `widget_${version}_${platform}.zip`, bytes, digest: sha256OfBytes(bytes) }]
       }),
     )
     const text = Buffer.from([...files.values()].map(({ filename, digest }) => `${digest}  ${filename}\n`).join(''))
@@ -105,10 +106,10 @@ export class ScriptedUpstream implements ProviderUpstream {
     return { version: spelling }
   }
 
-  async versions(address: ProviderAddress, { signal }: UpstreamRequest): Promise<ProviderVersions> {
+  async versions(address: ProviderAddress, { signal }: UpstreamRequest): Promise<ProviderVersionList> {
     this.requests.push('versions')
     await this.beforeVersions(signal)
-    if (this.#published.size === 0) throw providerNotFound(address)
+    if (this.#published.size === 0) throw providerNotFoundError(address)
     const versions = [...this.#published].map(([spelling, { publication, files }]) => ({
       version: assertVersion(spelling),
       spelling,
@@ -118,7 +119,7 @@ export class ScriptedUpstream implements ProviderUpstream {
     return { versions, warnings: [], problems: [] }
   }
 
-  async release(query: ReleaseQuery, { signal }: UpstreamRequest): Promise<ReleaseClaim> {
+  async release(query: ProviderReleaseQuery, { signal }: UpstreamRequest): Promise<UnverifiedRelease> {
     this.requests.push(['release', ...query.platforms.map(formatPlatform)].join(' '))
     await this.beforeRelease(query, signal)
     const published = this.#published.get(query.spelling)
@@ -139,12 +140,12 @@ export class ScriptedUpstream implements ProviderUpstream {
     const [, version = '', filename = ''] = url.pathname.split('/')
     const files = [...(this.#published.get(version)?.files.values() ?? [])]
     const file = files.find((each) => each.filename === filename)
-    if (file === undefined) throw statusError(archiveUrl, 404)
+    if (file === undefined) throw upstreamStatusError(archiveUrl, 404)
     this.openArchives += 1
     return { size: file.bytes.length, [Symbol.asyncIterator]: () => this.#deliver(file.bytes, url) }
   }
 
-  async *#deliver(bytes: Buffer, url: URL): AsyncGenerator<ArchivePiece> {
+  async *#deliver(bytes: Buffer, url: URL): AsyncGenerator<ArchiveChunk> {
     try {
       yield* this.toChunks(bytes, url)
     } finally {
@@ -152,7 +153,7 @@ export class ScriptedUpstream implements ProviderUpstream {
     }
   }
 
-  #describePlatform(name: string, published: Published | undefined): PlatformClaim {
+  #describePlatform(name: string, published: Published | undefined): PlatformFetchResult {
     const platform = parsePlatform(name)
     const fault = this.platformFaults.get(name)
     if (fault instanceof MirrorError) return { kind: 'failed', platform, error: fault }
@@ -178,34 +179,34 @@ export class ScriptedUpstream implements ProviderUpstream {
   }
 }
 
-function* halves(bytes: Buffer): Iterable<ArchivePiece> {
+function* halves(bytes: Buffer): Iterable<ArchiveChunk> {
   const middle = bytes.length >> 1
   yield { kind: 'bytes', bytes: bytes.subarray(0, middle) }
   yield { kind: 'bytes', bytes: bytes.subarray(middle) }
 }
 
-export function sha256(bytes: Uint8Array): Sha256 {
+export function sha256OfBytes(bytes: Uint8Array): Sha256 {
   return assertSha256(createHash('sha256').update(bytes).digest('hex'))
 }
 
-export function outage(): MirrorError {
+export function originUnreachableError(): MirrorError {
   const upstreamUrl = 'https://registry.example.test/'
   return new MirrorError('UPSTREAM_UNREACHABLE', 'no route', { host: 'registry.example.test', upstreamUrl })
 }
 
-export function statusError(url: string, upstreamStatus: number): MirrorError {
+export function upstreamStatusError(url: string, upstreamStatus: number): MirrorError {
   const upstreamUrl = url.replace(/\?.*/, '')
   const fields = { host: 'files.example.test', upstreamUrl, upstreamStatus }
   return new MirrorError('UPSTREAM_STATUS', `${upstreamStatus} from ${upstreamUrl}`, fields)
 }
 
-export function providerNotFound({ hostname, namespace, type }: ProviderAddress): MirrorError {
+export function providerNotFoundError({ hostname, namespace, type }: ProviderAddress): MirrorError {
   const address = `${hostname}/${namespace}/${type}`
   return new MirrorError('PROVIDER_NOT_FOUND', `${address}: 404`, { address, upstreamStatus: 404 })
 }
 
 /** Simulates an origin that never responds. */
-export function hang(signal: AbortSignal): Promise<never> {
+export function hangUntilAborted(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     const end = (): void => {
       const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }

@@ -1,19 +1,28 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
-import { Repositories } from '../../../src/server/mirror/repositories/repositories.ts'
-import { RepositoryUpdates } from '../../../src/server/mirror/repositories/repository-updates.ts'
-import { Discovery } from '../../../src/server/upstream/discovery.ts'
+import { GitRepositoryService } from '../../../src/server/mirror/repositories/repositories.ts'
+import { RepositoryUpdater } from '../../../src/server/mirror/repositories/repository-updates.ts'
+import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
 import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryOriginClient } from '../upstream/memory-origin-client.ts'
-import { createParts, everything, freshness, newCall, StillClock, settle, widget, widgetV1 } from './parts-fixture.ts'
-import { createModuleParts, moduleId } from './scripted-module-upstream.ts'
-import { outage } from './scripted-upstream.ts'
+import {
+  createProviderTestParts,
+  createTestContext,
+  flushEventLoop,
+  ManualClock,
+  testFreshness,
+  unrestrictedView,
+  widgetProviderAddress,
+  widgetV1ReleaseId,
+} from './parts-fixture.ts'
+import { createAcmeModuleId, createModuleTestParts } from './scripted-module-upstream.ts'
+import { originUnreachableError } from './scripted-upstream.ts'
 
 interface Subject {
   /** `get` returns the outcome that a client sees. `query` stands for the request to the origin. */
-  open(query: () => Promise<void>): Promise<{ clock: StillClock; get(): Promise<string> }>
+  open(query: () => Promise<void>): Promise<{ clock: ManualClock; get(): Promise<string> }>
   /** The outcomes that differ from those of a version list. */
   readonly outcomes?: Partial<typeof OUTCOMES>
   readonly graceMs?: number
@@ -23,10 +32,10 @@ interface Subject {
 
 const OUTCOMES = { fresh: 'hit', refreshed: 'miss', stale: 'stale', paused: 'stale', gone: 'VERSION_NOT_FOUND' }
 /** No deadline ends a wait in these tests. */
-const createContext = () => newCall(600_000)
+const createContext = () => createTestContext(600_000)
 
 async function providerParts() {
-  const parts = createParts()
+  const parts = createProviderTestParts()
   await parts.upstream.publish('1.0.0')
   return parts
 }
@@ -36,14 +45,14 @@ const SUBJECTS: Record<string, Subject> = {
     async open(query) {
       const { upstream, providerLists, clock } = await providerParts()
       upstream.beforeVersions = query
-      return { clock, get: async () => (await providerLists.list(widget, createContext())).outcome }
+      return { clock, get: async () => (await providerLists.list(widgetProviderAddress, createContext())).outcome }
     },
   },
   'a release': {
     async open(query) {
       const { upstream, releases, clock } = await providerParts()
       upstream.beforeRelease = query
-      return { clock, get: async () => (await releases.get(widgetV1, createContext())).outcome }
+      return { clock, get: async () => (await releases.get(widgetV1ReleaseId, createContext())).outcome }
     },
   },
   'the description of a version': {
@@ -52,14 +61,15 @@ const SUBJECTS: Record<string, Subject> = {
       upstream.details = () => query().then(() => ({}))
       return {
         clock,
-        get: async () => (await providers.describeVersion(everything, widgetV1, createContext())).outcome,
+        get: async () =>
+          (await providers.describeVersion(unrestrictedView, widgetV1ReleaseId, createContext())).outcome,
       }
     },
   },
   'service discovery': {
     outcomes: { fresh: '/v1/', refreshed: '/v1/', stale: '/v1/', paused: '/v1/', gone: '/v1/' },
     async open(query) {
-      const [clock, { hostname }] = [new StillClock(), widget]
+      const [clock, { hostname }] = [new ManualClock(), widgetProviderAddress]
       const client = new MemoryOriginClient().on(`https://${hostname}/.well-known/terraform.json`, () =>
         query().then(
           () => ({ body: { 'providers.v1': '/v1/' } }),
@@ -67,7 +77,7 @@ const SUBJECTS: Record<string, Subject> = {
         ),
       )
       const parts = { hostname, client, overrides: {}, memory: new MemoryMetadataCache(), log: silentLog() }
-      const discovery = new Discovery({ ...parts, ...freshness, now: clock.now })
+      const discovery = new ServiceDiscoveryClient({ ...parts, ...testFreshness, now: clock.now })
       const request = { signal: createContext().deadline.signal, hops: [] }
       return { clock, get: async () => (await discovery.serviceBase('providers.v1', request)).url.pathname }
     },
@@ -75,10 +85,10 @@ const SUBJECTS: Record<string, Subject> = {
   'a module on a branch': {
     outcomes: { refreshed: 'hit', paused: 'hit', gone: 'stale' },
     async open(query) {
-      const { upstream, archives, clock } = createModuleParts()
+      const { upstream, archives, clock } = createModuleTestParts()
       Object.assign(upstream, { commit: 'a'.repeat(40), moving: true })
       upstream.currentCommit = () => query().then(() => upstream.commit)
-      return { clock, get: async () => (await archives.get(moduleId('net'), createContext())).outcome }
+      return { clock, get: async () => (await archives.get(createAcmeModuleId('net'), createContext())).outcome }
     },
   },
   'a git repository': {
@@ -86,7 +96,7 @@ const SUBJECTS: Record<string, Subject> = {
     graceMs: 15_000,
     laterGraceMs: 1_500,
     async open(query) {
-      const clock = new StillClock()
+      const clock = new ManualClock()
       const parts = {
         copies: { has: async () => true, runMaintenance() {} },
         space: { use: (_: unknown, work: () => unknown) => work(), touch() {}, measure() {} },
@@ -98,17 +108,20 @@ const SUBJECTS: Record<string, Subject> = {
         now: clock.now,
         log: silentLog(),
       }
-      const repositories = new Repositories({ ...parts, updates: new RepositoryUpdates(parts as never) } as never)
+      const repositories = new GitRepositoryService({
+        ...parts,
+        updates: new RepositoryUpdater(parts as never),
+      } as never)
       return { clock, get: () => repositories.refresh(parseRepositoryAddress('git.example.test', 'acme/net')) }
     },
   },
 }
 
 describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
-  const { graceMs = freshness.graceMs, laterGraceMs = 0 } = subject
+  const { graceMs = testFreshness.graceMs, laterGraceMs = 0 } = subject
   const outcomes = { ...OUTCOMES, ...subject.outcomes }
   const query = vi.fn(async (): Promise<void> => undefined)
-  let clock: StillClock
+  let clock: ManualClock
   let get: () => Promise<string>
 
   beforeEach(async () => {
@@ -122,9 +135,9 @@ describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
 
   async function getWithin(ms: number): Promise<string> {
     const outcome = get()
-    await settle()
+    await flushEventLoop()
     await vi.advanceTimersByTimeAsync(ms)
-    return await Promise.race([outcome, settle().then(() => 'still waiting')])
+    return await Promise.race([outcome, flushEventLoop().then(() => 'still waiting')])
   }
 
   test('fresh data is served without an origin request', async () => {
@@ -133,11 +146,11 @@ describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
   })
 
   test.each([
-    ['it has expired', freshness.freshForMs],
+    ['it has expired', testFreshness.freshForMs],
     ['the clock was set back', -3_600_000],
   ])('cached data is refreshed once for all clients after %s', async (_, ms) => {
     clock.advance(ms)
-    query.mockImplementation(settle)
+    query.mockImplementation(flushEventLoop)
     const [first] = await Promise.all([get(), get()])
     expect([first, await get()]).toEqual([outcomes.refreshed, outcomes.fresh])
     expect(query).toHaveBeenCalledOnce()
@@ -145,27 +158,27 @@ describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
 
   test('stale data is served after one grace period if the origin is slow, and the refresh continues', async () => {
     const response = Promise.withResolvers<void>()
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     query.mockReturnValue(response.promise)
     expect([await getWithin(graceMs), await getWithin(laterGraceMs)]).toEqual([outcomes.stale, outcomes.stale])
     response.resolve()
-    await settle()
+    await flushEventLoop()
     expect(await get()).toBe(outcomes.fresh)
     expect(query).toHaveBeenCalledOnce()
   })
 
   test('stale data is served during an outage, and the origin is retried only after a backoff', async () => {
-    clock.advance(freshness.freshForMs)
-    query.mockRejectedValueOnce(outage())
+    clock.advance(testFreshness.freshForMs)
+    query.mockRejectedValueOnce(originUnreachableError())
     expect([await get(), await get()]).toEqual([outcomes.stale, outcomes.paused])
     expect(query).toHaveBeenCalledOnce()
-    clock.advance(freshness.backOffMs)
+    clock.advance(testFreshness.backOffMs)
     expect(await get()).toBe(outcomes.refreshed)
     expect(query).toHaveBeenCalledTimes(2)
   })
 
   test(`expired data ${outcomes.gone === OUTCOMES.gone ? 'is no longer served' : 'is still served'} after a 404 from the origin`, async () => {
-    clock.advance(freshness.freshForMs)
+    clock.advance(testFreshness.freshForMs)
     query.mockRejectedValue(new MirrorError('VERSION_NOT_FOUND', 'gone', { address: '', version: '' }))
     expect(await get().catch(({ code }) => code)).toBe(outcomes.gone)
   })

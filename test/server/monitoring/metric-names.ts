@@ -1,5 +1,5 @@
 import { BucketMetrics } from '../../../src/server/metrics/bucket-metrics.ts'
-import { Metrics, processMetrics } from '../../../src/server/metrics/metrics.ts'
+import { getProcessMetricsRegistry, Metrics } from '../../../src/server/metrics/metrics.ts'
 
 /** One metric that a mirror has, under some configuration. */
 export interface DeclaredMetric {
@@ -10,7 +10,7 @@ export interface DeclaredMetric {
 }
 
 /** All of the mirror's own metrics, in the order of its output. */
-export function listMetrics(): DeclaredMetric[] {
+export function listMirrorMetrics(): DeclaredMetric[] {
   const { registry } = new Metrics({ origins: [], perProvider: true })
   new BucketMetrics(registry)
   return registry.getMetricsAsArray().map(declared)
@@ -18,11 +18,11 @@ export function listMetrics(): DeclaredMetric[] {
 
 /** The default metrics of prom-client. */
 export function listProcessMetrics(): DeclaredMetric[] {
-  return processMetrics().getMetricsAsArray().map(declared)
+  return getProcessMetricsRegistry().getMetricsAsArray().map(declared)
 }
 
 /** Finds only the mirror's and the process's metrics, and strips histogram suffixes. */
-export function metricNamesIn(expression: string): string[] {
+export function findMetricNamesInPromQl(expression: string): string[] {
   const outside = expression.replace(/\{[^}]*\}/g, '')
   const names = outside.match(/\b(?:terramirror|process|nodejs)_\w+/g) ?? []
   return names.map((name) => name.replace(/(_seconds)_(?:bucket|sum|count)$/, '$1'))

@@ -8,15 +8,17 @@ import { stringify } from 'yaml'
 import { findPrograms } from '../../clients.ts'
 import { freePort } from '../../fixtures/free-port.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { createTempDirectory } from '../store/temp-folder.ts'
 
 /** `deploy/monitoring` of the project. */
-export const MONITORING = fileURLToPath(new URL('../../../deploy/monitoring', import.meta.url))
+export const MONITORING_CONFIG_DIRECTORY = fileURLToPath(new URL('../../../deploy/monitoring', import.meta.url))
 
 /** A suite that needs `prometheus` and `promtool`. It is skipped with a notice if they are missing. */
-export const describePrometheus: typeof describe.skip = hasPrograms('prometheus', 'promtool') ? describe : describe.skip
+export const describeIfPrometheusInstalled: typeof describe.skip = hasPrograms('prometheus', 'promtool')
+  ? describe
+  : describe.skip
 
-export function promtool(args: readonly string[], options: { cwd?: string; input?: string } = {}) {
+export function runPromtool(args: readonly string[], options: { cwd?: string; input?: string } = {}) {
   const { status, stdout, stderr } = spawnSync(findPrograms('promtool')[0] ?? 'promtool', args, {
     ...options,
     encoding: 'utf8',
@@ -25,7 +27,7 @@ export function promtool(args: readonly string[], options: { cwd?: string; input
 }
 
 /** One result of an instant query. */
-export interface Sample {
+export interface PrometheusSample {
   readonly metric: Readonly<Record<string, string>>
   readonly value: number
 }
@@ -36,7 +38,7 @@ export interface TestPrometheus extends AsyncDisposable {
    * Evaluates an expression now.
    * @throws Error with the message from Prometheus, if it cannot be evaluated
    */
-  query(expression: string): Promise<readonly Sample[]>
+  query(expression: string): Promise<readonly PrometheusSample[]>
   /** Requests any other path below `/api/v1/`. */
   // biome-ignore lint/suspicious/noExplicitAny: responses of another program
   get(path: string): Promise<any>
@@ -45,10 +47,10 @@ export interface TestPrometheus extends AsyncDisposable {
 /** Starts Prometheus with the project's rules and this job, which is scraped every second. */
 export async function startPrometheus(job: Record<string, unknown>): Promise<TestPrometheus> {
   await using stack = new AsyncDisposableStack()
-  const directory = stack.use(await makeTempFolder()).path
+  const directory = stack.use(await createTempDirectory()).path
   const config = {
     global: { scrape_interval: '1s', evaluation_interval: '1s' },
-    rule_files: [join(MONITORING, 'terramirror.rules.yaml')],
+    rule_files: [join(MONITORING_CONFIG_DIRECTORY, 'terramirror.rules.yaml')],
     scrape_configs: [job],
   }
   await writeFile(join(directory, 'prometheus.yml'), stringify(config))
@@ -80,7 +82,7 @@ export async function startPrometheus(job: Record<string, unknown>): Promise<Tes
     async query(expression) {
       const data = await get(`query?query=${encodeURIComponent(expression)}`)
       if (data.resultType !== 'vector') throw new Error(`${expression} is not a vector`)
-      return data.result.map(({ metric, value }: { metric: Sample['metric']; value: [number, string] }) => ({
+      return data.result.map(({ metric, value }: { metric: PrometheusSample['metric']; value: [number, string] }) => ({
         metric,
         value: Number(value[1]),
       }))

@@ -5,9 +5,15 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { tokenEntry, tokenOf } from '../access/two-teams.ts'
-import { listMetrics, listProcessMetrics, metricNamesIn } from './metric-names.ts'
-import { describePrometheus, MONITORING, promtool, startPrometheus, type TestPrometheus } from './prometheus-tools.ts'
+import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
+import { findMetricNamesInPromQl, listMirrorMetrics, listProcessMetrics } from './metric-names.ts'
+import {
+  describeIfPrometheusInstalled,
+  MONITORING_CONFIG_DIRECTORY,
+  runPromtool,
+  startPrometheus,
+  type TestPrometheus,
+} from './prometheus-tools.ts'
 
 interface Panel {
   readonly title: string
@@ -16,7 +22,7 @@ interface Panel {
   readonly targets?: readonly { readonly expr: string }[]
 }
 
-const dashboard = JSON.parse(readFileSync(join(MONITORING, 'grafana-dashboard.json'), 'utf8'))
+const dashboard = JSON.parse(readFileSync(join(MONITORING_CONFIG_DIRECTORY, 'grafana-dashboard.json'), 'utf8'))
 const panels: Panel[] = dashboard.panels
 const expressions: { title: string; expr: string }[] = [
   ...panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ title, expr }))),
@@ -29,7 +35,7 @@ function substituteVariables(expression: string): string {
 }
 
 describe('the Grafana dashboard', () => {
-  const own = listMetrics().map(({ name }) => name)
+  const own = listMirrorMetrics().map(({ name }) => name)
   const known = new Set([...own, ...listProcessMetrics().map(({ name }) => name)])
 
   it('the Grafana dashboard has the six expected rows, and unique panel IDs', () => {
@@ -45,19 +51,19 @@ describe('the Grafana dashboard', () => {
   })
 
   it.each(expressions)('the $title panel queries only existing metrics, filtered by instance: $expr', ({ expr }) => {
-    const names = metricNamesIn(expr)
+    const names = findMetricNamesInPromQl(expr)
     expect(names.length).toBeGreaterThan(0)
     for (const name of names) expect(known, name).toContain(name)
     expect(expr.match(/instance=~"\$instance"/g)?.length).toBe(names.length)
   })
 
   it('the Grafana dashboard shows every metric except terramirror_sealed', () => {
-    const shown = new Set(expressions.flatMap(({ expr }) => metricNamesIn(expr)))
+    const shown = new Set(expressions.flatMap(({ expr }) => findMetricNamesInPromQl(expr)))
     expect(own.filter((name) => !shown.has(name))).toEqual(['terramirror_sealed'])
   })
 })
 
-describePrometheus('a real Prometheus', () => {
+describeIfPrometheusInstalled('a real Prometheus', () => {
   let origin: TestOrigin
   let mirror: TestMirror
   let prometheus: TestPrometheus
@@ -104,9 +110,9 @@ describePrometheus('a real Prometheus', () => {
   })
 
   it('the scrape job in docs/monitoring.md works for a mirror that requires authentication', async () => {
-    const admin = { tokens: { prometheus: tokenEntry('prometheus', { role: 'metrics' }) } }
+    const admin = { tokens: { prometheus: createTokenConfig('prometheus', { role: 'metrics' }) } }
     await using guarded = await startMirror({ origin, config: { auth: {}, admin } })
-    await writeFile(join(guarded.directory, 'terramirror-token'), `${tokenOf('prometheus')}\n`)
+    await writeFile(join(guarded.directory, 'terramirror-token'), `${getTestToken('prometheus')}\n`)
     await writeFile(join(guarded.directory, 'terramirror-ca.pem'), guarded.caPem)
     const page = readFileSync(new URL('../../../docs/monitoring.md', import.meta.url), 'utf8')
     const yaml = (/^scrape_configs:[^`]+/m.exec(page)?.[0] ?? '')
@@ -136,7 +142,7 @@ describePrometheus('a real Prometheus', () => {
   })
 
   it('the metrics pass promtool check metrics', async () => {
-    const { ok, text } = promtool(['check', 'metrics'], { input: await mirror.metrics() })
+    const { ok, text } = runPromtool(['check', 'metrics'], { input: await mirror.metrics() })
     expect({ ok, text }).toEqual({ ok: true, text: '' })
   })
 })

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
-import { listMetrics, metricNamesIn } from './metric-names.ts'
-import { describePrometheus, MONITORING, promtool } from './prometheus-tools.ts'
+import { findMetricNamesInPromQl, listMirrorMetrics } from './metric-names.ts'
+import { describeIfPrometheusInstalled, MONITORING_CONFIG_DIRECTORY, runPromtool } from './prometheus-tools.ts'
 
 interface Rule {
   readonly alert: string
@@ -12,12 +12,12 @@ interface Rule {
   readonly annotations: { summary: string; description: string; runbook: string }
 }
 
-const rules: Rule[] = parse(readFileSync(join(MONITORING, 'terramirror.rules.yaml'), 'utf8')).groups.flatMap(
-  ({ rules }: { rules: Rule[] }) => rules,
-)
-const tests = readFileSync(join(MONITORING, 'terramirror.rules.test.yaml'), 'utf8')
-const page = readFileSync(join(MONITORING, '../../docs/monitoring.md'), 'utf8')
-const known = new Set(listMetrics().map(({ name }) => name))
+const rules: Rule[] = parse(
+  readFileSync(join(MONITORING_CONFIG_DIRECTORY, 'terramirror.rules.yaml'), 'utf8'),
+).groups.flatMap(({ rules }: { rules: Rule[] }) => rules)
+const tests = readFileSync(join(MONITORING_CONFIG_DIRECTORY, 'terramirror.rules.test.yaml'), 'utf8')
+const page = readFileSync(join(MONITORING_CONFIG_DIRECTORY, '../../docs/monitoring.md'), 'utf8')
+const known = new Set(listMirrorMetrics().map(({ name }) => name))
 
 /** The heading anchors that GitHub generates. */
 const anchors = [...page.matchAll(/^#+ (.+)$/gm)].map(([, title = '']) =>
@@ -41,7 +41,7 @@ describe('alert rules', () => {
   )
 
   it.each(rules)('the $alert alert queries only existing metrics', ({ alert, expr }) => {
-    const names = metricNamesIn(expr)
+    const names = findMetricNamesInPromQl(expr)
     expect(names.length > 0 || alert === 'TerramirrorDown').toBe(true)
     for (const name of names) expect(known, name).toContain(name)
   })
@@ -51,16 +51,16 @@ describe('alert rules', () => {
   })
 })
 
-describePrometheus('promtool', () => {
-  const cwd = MONITORING
+describeIfPrometheusInstalled('promtool', () => {
+  const cwd = MONITORING_CONFIG_DIRECTORY
 
   it('promtool accepts the alert rules and the scrape configuration', () => {
-    expect(promtool(['check', 'rules', 'terramirror.rules.yaml'], { cwd })).toMatchObject({ ok: true })
-    expect(promtool(['check', 'config', '--syntax-only', 'prometheus.yaml'], { cwd })).toMatchObject({ ok: true })
+    expect(runPromtool(['check', 'rules', 'terramirror.rules.yaml'], { cwd })).toMatchObject({ ok: true })
+    expect(runPromtool(['check', 'config', '--syntax-only', 'prometheus.yaml'], { cwd })).toMatchObject({ ok: true })
   })
 
   it('the alert rules pass their promtool unit tests', () => {
-    const { ok, text } = promtool(['test', 'rules', 'terramirror.rules.test.yaml'], { cwd })
+    const { ok, text } = runPromtool(['test', 'rules', 'terramirror.rules.test.yaml'], { cwd })
     expect(ok, text).toBe(true)
   }, 120_000)
 })

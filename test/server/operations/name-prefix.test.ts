@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { findNamePrefix } from '../../../src/server/operations/name-prefix.ts'
-import { hasPrefix } from '../../../src/server/operations/transfer/export-selection.ts'
+import { resolveNamePrefix } from '../../../src/server/operations/name-prefix.ts'
+import { matchesNamePrefix } from '../../../src/server/operations/transfer/export-selection.ts'
 
 const VERSIONS = ['1.1.0', '1.1.0-rc1', '1.10.0', '10.0.0']
 const nameOf = (version: string) => `registry.terraform.io/acme/net/aws ${version}`
@@ -10,6 +10,6 @@ test.each([
   ['1.1', ['1.1.0', '1.1.0-rc1']],
   ['v1.1.0', ['1.1.0']],
 ])('the version %s in a prefix never matches a longer number', (version, expected) => {
-  const { prefix } = findNamePrefix(`acme/net/aws ${version}`, VERSIONS.map(nameOf)) as { prefix: string }
-  expect(VERSIONS.filter((each) => hasPrefix(nameOf(each), prefix))).toEqual(expected)
+  const { prefix } = resolveNamePrefix(`acme/net/aws ${version}`, VERSIONS.map(nameOf)) as { prefix: string }
+  expect(VERSIONS.filter((each) => matchesNamePrefix(nameOf(each), prefix))).toEqual(expected)
 })

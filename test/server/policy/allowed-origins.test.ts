@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { findOriginKey } from '../../../src/terraform/protocol/origin-key.ts'
+import { matchConfiguredOrigin } from '../../../src/terraform/protocol/origin-key.ts'
 
 function allows(patterns: string[], host: string): boolean {
-  return findOriginKey(patterns, parseHostname(host)) !== undefined
+  return matchConfiguredOrigin(patterns, parseHostname(host)) !== undefined
 }
 
 describe('the list of allowed origins', () => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { policyRules } from '../../../src/config/policy-schema.ts'
-import { minimumAgeOf } from '../../../src/server/policy/policy.ts'
+import { policyRulesSchema } from '../../../src/config/policy-schema.ts'
+import { getMinimumVersionAge } from '../../../src/server/policy/policy.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 
 const DAY = 86_400_000
@@ -15,13 +15,13 @@ test.each([
   ['prefers a rule for the exact version', { 'hashicorp/aws': '7d', '*/hashicorp/* v5.90.1': '0s' }, 0],
   ['ignores a rule for another version', { 'hashicorp/aws 5.90.0': '0s' }, 3],
 ])('minimumAgeFor %s', (_, minimumAgeFor, days) => {
-  const policy = { name: 'policy', ...policyRules().parse({ minimumAge: '3d', minimumAgeFor }) }
-  expect(minimumAgeOf(policy, AWS, assertVersion('5.90.1'))).toBe(days * DAY)
+  const policy = { name: 'policy', ...policyRulesSchema().parse({ minimumAge: '3d', minimumAgeFor }) }
+  expect(getMinimumVersionAge(policy, AWS, assertVersion('5.90.1'))).toBe(days * DAY)
 })
 
 test.each(['hashicorp/aws >= 5.90.1', 'hashicorp/aws 5.90', 'aws 5.90.1'])(
   'the invalid minimumAgeFor key "%s" is rejected',
   (key) => {
-    expect(() => policyRules().parse({ minimumAgeFor: { [key]: '0s' } })).toThrow('optionally with one version')
+    expect(() => policyRulesSchema().parse({ minimumAgeFor: { [key]: '0s' } })).toThrow('optionally with one version')
   },
 )

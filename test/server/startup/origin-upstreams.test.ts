@@ -5,23 +5,23 @@ import { stringify } from 'yaml'
 import { silentLog } from '../../../src/base/log.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import type { Config } from '../../../src/config/schema.ts'
-import { findOriginConfig, OriginUpstreams } from '../../../src/server/startup/origin-upstreams.ts'
-import type { UpstreamObserver } from '../../../src/server/upstream/observer.ts'
-import { OriginStates } from '../../../src/server/upstream/origin-states.ts'
+import { findOriginConfig, OriginUpstreamPool } from '../../../src/server/startup/origin-upstreams.ts'
+import type { UpstreamMetricsObserver } from '../../../src/server/upstream/observer.ts'
+import { OriginHealthTracker } from '../../../src/server/upstream/origin-states.ts'
 import { type Hostname, parseHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { findOriginKey } from '../../../src/terraform/protocol/origin-key.ts'
+import { matchConfiguredOrigin } from '../../../src/terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { failureOf } from '../mirror/parts-fixture.ts'
+import { captureRejection } from '../mirror/parts-fixture.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { createTempDirectory } from '../store/temp-folder.ts'
 
 let stack: AsyncDisposableStack
 let directory: string
 
 beforeEach(async () => {
   stack = new AsyncDisposableStack()
-  directory = stack.use(await makeTempFolder()).path
+  directory = stack.use(await createTempDirectory()).path
 })
 afterEach(() => stack.disposeAsync())
 
@@ -31,25 +31,25 @@ async function configOf(settings: object): Promise<Config> {
   return loadConfig({ file, set: [], cwd: directory, env: {} })
 }
 
-const observer: UpstreamObserver = {
+const observer: UpstreamMetricsObserver = {
   sending: () => undefined,
   responded: () => undefined,
   received: () => undefined,
   retried: () => undefined,
 }
 
-function statesOf({ origins }: Config): OriginStates {
-  return new OriginStates({
+function statesOf({ origins }: Config): OriginHealthTracker {
+  return new OriginHealthTracker({
     origins,
-    findOriginKey: (name) => findOriginKey(Object.keys(origins), name),
+    findOriginKey: (name) => matchConfiguredOrigin(Object.keys(origins), name),
     now: Date.now,
   })
 }
 
-async function create(config: Config, states = statesOf(config)): Promise<OriginUpstreams> {
+async function create(config: Config, states = statesOf(config)): Promise<OriginUpstreamPool> {
   const memory = new MemoryMetadataCache()
   const names = { instanceId: 'test', userAgent: 'Terramirror/test' }
-  const upstreams = await OriginUpstreams.create({
+  const upstreams = await OriginUpstreamPool.create({
     config,
     memory,
     workspaces: { create: () => Promise.reject(new Error('not used here')) },
@@ -73,7 +73,7 @@ async function startHosts(...hosts: string[]): Promise<{ origin: TestOrigin; caF
   return { origin, caFile }
 }
 
-function versions(upstreams: OriginUpstreams, provider: string) {
+function versions(upstreams: OriginUpstreamPool, provider: string) {
   const address = parseProviderAddressText(provider)
   return upstreams.providersFor(address.hostname).versions(address, { signal: AbortSignal.timeout(30_000), hops: [] })
 }
@@ -144,7 +144,7 @@ describe('the upstream of an origin', () => {
     const trusting = await create(await configOf({ origins: { 'a.example': { address } }, upstream: { caFile } }))
     expect((await versions(trusting, 'a.example/acme/widget')).versions.length).toBe(1)
     const strict = await create(await configOf({ origins: { 'a.example': { address } }, upstream: { retries: 0 } }))
-    expect(await failureOf(versions(strict, 'a.example/acme/widget'))).toMatchObject({ code: 'UPSTREAM_TLS' })
+    expect(await captureRejection(versions(strict, 'a.example/acme/widget'))).toMatchObject({ code: 'UPSTREAM_TLS' })
   })
 })
 
@@ -190,11 +190,11 @@ describe('the health of an origin', () => {
     expect(health()).toBe('well')
     {
       using _ = origin.fault({ kind: 'versions' }, { body: '<html>', contentType: 'text/html' })
-      await failureOf(versions(upstreams, 'a.example/acme/widget'))
+      await captureRejection(versions(upstreams, 'a.example/acme/widget'))
       expect(states.list([])[0]).toMatchObject({ health: 'failing', lastError: { code: 'UPSTREAM_INVALID' } })
     }
     using _ = origin.fault({ kind: 'versions' }, { status: 429, headers: { 'Retry-After': '60' } })
-    await failureOf(versions(upstreams, 'a.example/acme/widget'))
+    await captureRejection(versions(upstreams, 'a.example/acme/widget'))
     expect(health()).toBe('backingOff')
   })
 
@@ -208,14 +208,14 @@ describe('the health of an origin', () => {
     const reading = async () => {
       for await (const _ of stream);
     }
-    await failureOf(reading())
+    await captureRejection(reading())
     expect(states.list([])[0]?.health).toBe('failing')
   })
 
   it("an origin's last error omits the URL's query string", async () => {
     const { states, upstreams } = await startWatched()
     const archiveUrl = 'https://a.example/nothing.zip?signature=secret'
-    await failureOf(upstreams.providersFor(host('a.example')).openArchive({ archiveUrl }, request()))
+    await captureRejection(upstreams.providersFor(host('a.example')).openArchive({ archiveUrl }, request()))
     const { lastError } = states.list([])[0] ?? {}
     expect(lastError?.error).toContain('https://a.example/nothing.zip')
     expect(JSON.stringify(lastError)).not.toContain('secret')
@@ -233,7 +233,7 @@ describe('caFile settings', () => {
     'an unreadable $key fails startup, and the error names the setting and the file',
     async ({ key, settings }) => {
       const file = join(directory, 'missing.pem')
-      expect(await failureOf(create(await configOf(settings(file))))).toMatchObject({
+      expect(await captureRejection(create(await configOf(settings(file))))).toMatchObject({
         ...{ code: 'CONFIGURATION', fields: { key } },
         message: `${key}: ${file} cannot be read (ENOENT)`,
       })
@@ -245,7 +245,7 @@ describe('caFile settings', () => {
     async ({ key, settings }) => {
       const file = join(directory, 'key.pem')
       await writeFile(file, '-----BEGIN PRIVATE KEY-----\n')
-      expect(await failureOf(create(await configOf(settings(file))))).toMatchObject({
+      expect(await captureRejection(create(await configOf(settings(file))))).toMatchObject({
         ...{ code: 'CONFIGURATION', fields: { key } },
         message: `${key}: ${file} contains no PEM certificate`,
       })
@@ -261,7 +261,7 @@ describe('connections to origins', () => {
       await configOf({ origins: { '*.corp.example': { address: origin.address, caFile } } }),
     )
     const first = upstreams.providersFor(host('first.corp.example'))
-    const pending = failureOf(versions(upstreams, 'first.corp.example/acme/widget'))
+    const pending = captureRejection(versions(upstreams, 'first.corp.example/acme/widget'))
     await origin.until(() => origin.inFlight === 1)
     for (let made = 0; made < 255; made++) upstreams.providersFor(host(`made-up-${made}.corp.example`))
     expect(upstreams.providersFor(host('first.corp.example'))).toBe(first)
@@ -290,7 +290,9 @@ describe('connections to origins', () => {
     const { address } = origin
     const config = await configOf({ origins: { 'a.example': { address, caFile }, 'b.example': { address, caFile } } })
     const upstreams = await create(config)
-    const pending = ['a.example', 'b.example'].map((name) => failureOf(versions(upstreams, `${name}/acme/widget`)))
+    const pending = ['a.example', 'b.example'].map((name) =>
+      captureRejection(versions(upstreams, `${name}/acme/widget`)),
+    )
     await origin.until(() => origin.inFlight === 2)
     await upstreams[Symbol.asyncDispose]()
     for (const error of await Promise.all(pending)) expect(error).toMatchObject({ code: 'SHUTTING_DOWN' })

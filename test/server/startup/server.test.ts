@@ -9,15 +9,15 @@ import { silentLog } from '../../../src/base/log.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import { type RunningServer, startServer } from '../../../src/server/startup/server.ts'
 import { freePort } from '../../fixtures/free-port.ts'
-import { failureOf } from '../mirror/parts-fixture.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { captureRejection } from '../mirror/parts-fixture.ts'
+import { createTempDirectory } from '../store/temp-folder.ts'
 
 let stack: AsyncDisposableStack
 let directory: string
 
 beforeEach(async () => {
   stack = new AsyncDisposableStack()
-  directory = stack.use(await makeTempFolder()).path
+  directory = stack.use(await createTempDirectory()).path
 })
 afterEach(() => stack.disposeAsync())
 
@@ -89,20 +89,20 @@ describe('startServer', () => {
 
   it('a second server on the same data directory fails to start, without disturbing the first', async () => {
     const first = await start()
-    expect(await failureOf(start())).toMatchObject({ code: 'CONFIGURATION' })
+    expect(await captureRejection(start())).toMatchObject({ code: 'CONFIGURATION' })
     expect((await fetchText(first.port, '/readyz')).status).toBe(200)
   })
 
   it("two servers cannot share a state directory, even inside one server's data directory", async () => {
     const settings = { dataDir: './other', stateDir: './data/state', admin: 'off' }
     const first = await start({ admin: 'off' })
-    expect(await failureOf(start(settings))).toMatchObject({
+    expect(await captureRejection(start(settings))).toMatchObject({
       ...{ code: 'CONFIGURATION', fields: { key: 'stateDir' } },
       message: expect.stringContaining(join(directory, 'data', 'lock')),
     })
     await first.close(0)
     await start(settings)
-    expect(await failureOf(start({ admin: 'off' }))).toMatchObject({
+    expect(await captureRejection(start({ admin: 'off' }))).toMatchObject({
       code: 'CONFIGURATION',
       fields: { key: 'dataDir' },
     })
@@ -116,7 +116,7 @@ describe('startup failures', () => {
     ['its certificate cannot be read', async () => ({ listen: { tls: certificate } })],
     ['a CA file cannot be read', async () => ({ mode: 'online', upstream: { caFile: './missing.pem' } })],
   ])('a server fails to start if %s, and releases its data directory', async (_, settings) => {
-    expect(await failureOf(start(await settings()))).toMatchObject({ code: 'CONFIGURATION' })
+    expect(await captureRejection(start(await settings()))).toMatchObject({ code: 'CONFIGURATION' })
     expect((await fetchText((await start()).port, '/readyz')).status).toBe(200)
   })
 
@@ -134,7 +134,7 @@ describe('server shutdown', () => {
     const closing = server.close(1_000)
     expect(server.close(1_000)).toBe(closing)
     await closing
-    expect(await failureOf(fetchText(server.port, '/readyz'))).toMatchObject({ code: 'ECONNREFUSED' })
+    expect(await captureRejection(fetchText(server.port, '/readyz'))).toMatchObject({ code: 'ECONNREFUSED' })
     await start()
   })
 

@@ -4,27 +4,27 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
-import { type StartedServer, startNotice } from '../../../src/server/startup/start-notice.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
-import { AUTHORITY_PEM } from '../ui/authority-pem.ts'
+import { formatStartNotice, type StartNoticeServerInfo } from '../../../src/server/startup/start-notice.ts'
+import { createTempDirectory } from '../store/temp-folder.ts'
+import { SAMPLE_CA_PEM } from '../ui/authority-pem.ts'
 
-const server: StartedServer = {
+const server: StartNoticeServerInfo = {
   url: 'https://localhost:8443/',
   caBundleFile: '/data/state/tls/ca-bundle.pem',
   caFile: '/data/state/tls/ca.pem',
   adminUrl: 'https://localhost:8444/',
 }
 
-async function notice(set: string[], started: Partial<StartedServer> = {}): Promise<string> {
+async function notice(set: string[], started: Partial<StartNoticeServerInfo> = {}): Promise<string> {
   const config = await loadConfig({ set, cwd: import.meta.dirname, env: {} })
-  return startNotice(config, { ...server, ...started })
+  return formatStartNotice(config, { ...server, ...started })
 }
 
 describe('the startup notice', () => {
   it.each(['bash', 'sh'])(
     'the printed setup works when pasted into %s, even in a directory with spaces and quotes',
     async (shell) => {
-      await using directory = await makeTempFolder()
+      await using directory = await createTempDirectory()
       const cwd = join(directory.path, `it's a "$HOME" folder`)
       await mkdir(cwd)
       const caBundleFile = join(cwd, 'ca-bundle.pem')
@@ -55,7 +55,7 @@ describe('the startup notice', () => {
   })
 
   it("the notice includes the CA's SHA-256 fingerprint", async () => {
-    expect(await notice([], { caPem: AUTHORITY_PEM })).toContain(new X509Certificate(AUTHORITY_PEM).fingerprint256)
+    expect(await notice([], { caPem: SAMPLE_CA_PEM })).toContain(new X509Certificate(SAMPLE_CA_PEM).fingerprint256)
   })
 
   it("the notice lists the served origins and the mirror's URL", async () => {
@@ -95,8 +95,8 @@ describe('the startup notice', () => {
 
   it('the notice names the configuration file, or says that the defaults apply', async () => {
     const config = await loadConfig({ set: [], cwd: import.meta.dirname, env: {} })
-    expect(startNotice(config, server, '/etc/config.yml')).toContain('Configuration: /etc/config.yml')
-    expect(startNotice(config, server)).toContain('the defaults apply')
+    expect(formatStartNotice(config, server, '/etc/config.yml')).toContain('Configuration: /etc/config.yml')
+    expect(formatStartNotice(config, server)).toContain('the defaults apply')
   })
 
   it('the notice omits SSL_CERT_FILE if the operator provides a certificate', async () => {

@@ -1,23 +1,23 @@
 import { beforeEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { BlobHolds } from '../../../src/server/store/blob-holds.ts'
-import { sha256 } from '../../../src/server/store/digest.ts'
-import { settle } from '../mirror/parts-fixture.ts'
+import { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
+import { sha256Hex } from '../../../src/server/store/digest.ts'
+import { flushEventLoop } from '../mirror/parts-fixture.ts'
 import { MemoryBlobStore } from './memory/memory-blob-store.ts'
 
 const bytes = Buffer.from('an archive')
-const digest = sha256(bytes)
+const digest = sha256Hex(bytes)
 const onReleased = vi.fn()
 let blobs: MemoryBlobStore
-let holds: BlobHolds
+let holds: BlobHoldTracker
 let isReferenced: boolean
 
 beforeEach(async () => {
-  await settle()
+  await flushEventLoop()
   onReleased.mockClear()
   blobs = new MemoryBlobStore()
   isReferenced = false
-  holds = new BlobHolds({ blobs, isReferenced: () => isReferenced, onReleased, log: silentLog() })
+  holds = new BlobHoldTracker({ blobs, isReferenced: () => isReferenced, onReleased, log: silentLog() })
 })
 
 const exists = async () => (await blobs.stat(digest)) !== undefined
@@ -67,7 +67,7 @@ test('acquiring a hold on a blob waits for a running deletion of the blob and it
   const record = Promise.withResolvers<void>()
   void holds.deleteIfUnused(digest, { deleteRecord: () => record.promise })
   const found = holds.hold(digest, 'reading').then(exists)
-  await settle()
+  await flushEventLoop()
   record.resolve()
   expect(await found).toBe(false)
 })
@@ -75,6 +75,6 @@ test('acquiring a hold on a blob waits for a running deletion of the blob and it
 test('eviction is notified of a released blob one tick later, so waiting clients can open it first', async () => {
   await (await holds.hold(digest, 'recording'))[Symbol.asyncDispose]()
   expect(onReleased).not.toHaveBeenCalled()
-  await settle()
+  await flushEventLoop()
   expect(onReleased).toHaveBeenCalledOnce()
 })

@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { createLog } from '../../../src/base/log.ts'
-import { BucketWaits } from '../../../src/server/store/bucket/bucket-waits.ts'
-import { FleetKeys } from '../../../src/server/store/bucket/fleet-keys.ts'
+import { BucketRetryPolicy } from '../../../src/server/store/bucket/bucket-waits.ts'
+import { FleetKeyring } from '../../../src/server/store/bucket/fleet-keys.ts'
 
 test('a signed bucket record fails verification if it is altered, renamed or checked with another key', () => {
-  const keys = new FleetKeys(['first'])
+  const keys = new FleetKeyring(['first'])
   const property = fc.property(
     fc.string({ unit: 'binary' }),
     fc.nat(),
@@ -13,9 +13,9 @@ test('a signed bucket record fails verification if it is altered, renamed or che
     (content, position, inserted) => {
       const text = keys.sign('a.json', { generation: 7, content })
       const altered = text.slice(0, position % text.length) + inserted + text.slice((position % text.length) + 1)
-      expect(new FleetKeys(['second', 'first']).verify('a.json', text)).toEqual({ generation: 7, content })
+      expect(new FleetKeyring(['second', 'first']).verify('a.json', text)).toEqual({ generation: 7, content })
       expect(keys.verify('a.json', altered) !== undefined).toBe(altered === text)
-      expect(keys.verify('b.json', text) ?? new FleetKeys(['second']).verify('a.json', text)).toBeUndefined()
+      expect(keys.verify('b.json', text) ?? new FleetKeyring(['second']).verify('a.json', text)).toBeUndefined()
     },
   )
   fc.assert(property, { seed: 1, numRuns: 500 })
@@ -24,7 +24,7 @@ test('a signed bucket record fails verification if it is altered, renamed or che
 test('after one optional bucket read times out, the next optional reads skip the bucket', async () => {
   const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
   const bucket = { name: 'b', unresponsiveForMs: () => 0 }
-  const waits = new BucketWaits({ bucket, outageTimeoutMs: 1, shutdown: new AbortController().signal, log })
+  const waits = new BucketRetryPolicy({ bucket, outageTimeoutMs: 1, shutdown: new AbortController().signal, log })
   expect(await waits.tryOnce(async () => 'asked')).toEqual({ value: 'asked' })
   expect(await waits.tryOnce(() => new Promise(() => undefined))).toBeUndefined()
   expect(await waits.tryOnce(async () => 'asked')).toBeUndefined()
@@ -37,7 +37,7 @@ test('work waiting on an unresponsive bucket fails at the outage timeout, and it
   const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
   let unresponsiveSince = Number.POSITIVE_INFINITY
   const bucket = { name: 'b', unresponsiveForMs: () => Math.max(0, performance.now() - unresponsiveSince) }
-  const waits = new BucketWaits({ bucket, outageTimeoutMs: 5_000, shutdown: new AbortController().signal, log })
+  const waits = new BucketRetryPolicy({ bucket, outageTimeoutMs: 5_000, shutdown: new AbortController().signal, log })
   const [work, failed, dispose] = [Promise.withResolvers<Disposable>(), vi.fn(), vi.fn()]
   waits.retryUntilOutageTimeout(() => work.promise).catch(failed)
   await vi.advanceTimersByTimeAsync(61_000)

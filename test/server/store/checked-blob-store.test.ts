@@ -3,29 +3,29 @@ import { access, chmod, open, readFile, rm, stat, truncate, utimes, writeFile } 
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { BlobStore, OpenBlob } from '../../../src/server/store/blob-store.ts'
-import { CheckedBlobStore } from '../../../src/server/store/checked-blob-store.ts'
+import { VerifyingBlobStore } from '../../../src/server/store/checked-blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
-import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
 const RECHECK_MS = 1000
-let directory: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let inner: DiskBlobStore
-let store: CheckedBlobStore
+let store: VerifyingBlobStore
 let nowMs: number
 let damaged: string[]
 
 beforeEach(async () => {
-  directory = await makeTempFolder()
-  inner = new DiskBlobStore(new DurableDirectories(directory.path))
+  directory = await createTempDirectory()
+  inner = new DiskBlobStore(new DurableDirectoryTree(directory.path))
   nowMs = 0
   damaged = []
   store = checked(inner)
 })
 afterEach(() => directory[Symbol.asyncDispose]())
 
-function checked(blobs: BlobStore): CheckedBlobStore {
-  return new CheckedBlobStore(blobs, {
+function checked(blobs: BlobStore): VerifyingBlobStore {
+  return new VerifyingBlobStore(blobs, {
     recheckAfterMs: () => RECHECK_MS,
     now: () => nowMs,
     onDamaged: (digest) => damaged.push(digest),
@@ -161,7 +161,7 @@ test('storing the same content again does not mark an existing damaged blob as v
 })
 
 test('a new blob is not hashed again, and concurrent readers share one verification', async () => {
-  const counting = new CountingStore(new DurableDirectories(directory.path))
+  const counting = new CountingStore(new DurableDirectoryTree(directory.path))
   const fresh = checked(counting)
   const { digest } = await fresh.put(randomBytes(3_000_000))
   await canOpen(fresh, digest)
@@ -172,7 +172,7 @@ test('a new blob is not hashed again, and concurrent readers share one verificat
 })
 
 test('at most two blobs are verified concurrently', async () => {
-  const counting = new CountingStore(new DurableDirectories(directory.path))
+  const counting = new CountingStore(new DurableDirectoryTree(directory.path))
   const stats = await Promise.all(Array.from({ length: 6 }, () => inner.put(randomBytes(2_000_000))))
   const fresh = checked(counting)
   const files = await Promise.all(stats.map(({ digest }) => fresh.localFile(digest)))
@@ -197,7 +197,7 @@ test('a blob that is repaired during its verification is not quarantined', async
       return blob
     }
   }
-  const fresh = checked(new ReplacingStore(new DurableDirectories(directory.path)))
+  const fresh = checked(new ReplacingStore(new DurableDirectoryTree(directory.path)))
   expect(await canOpen(fresh, digest)).toBe(true)
   expect(damaged).toEqual([])
 })
@@ -212,7 +212,7 @@ test('an I/O error during verification is thrown, and does not quarantine the bl
       return blob
     }
   }
-  const failing = checked(new FailingStore(new DurableDirectories(directory.path)))
+  const failing = checked(new FailingStore(new DurableDirectoryTree(directory.path)))
   await expect(failing.open(digest)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
   expect(await canOpen(store, digest)).toBe(true)
   expect(damaged).toEqual([])

@@ -6,14 +6,17 @@ import { fileURLToPath } from 'node:url'
 const SCRIPT = fileURLToPath(new URL('data-folder-child.ts', import.meta.url))
 
 /** A running `data-folder-child.ts`. Disposing kills it with SIGKILL and waits for its end. */
-export interface DataFolderChild extends AsyncDisposable {
+export interface DataDirectoryProcess extends AsyncDisposable {
   readonly process: ChildProcess
   /** The first line that it printed: `open`, or an error. */
   readonly firstLine: string
 }
 
 /** Starts `data-folder-child.ts` and waits for its first line. */
-export async function startChild(dataDir: string, mode: 'hold' | 'write'): Promise<DataFolderChild> {
+export async function spawnDataDirectoryProcess(
+  dataDir: string,
+  mode: 'hold' | 'write',
+): Promise<DataDirectoryProcess> {
   const child = spawn(process.execPath, [SCRIPT, dataDir, mode], { stdio: ['ignore', 'pipe', 'inherit'] })
   const ended = once(child, 'exit')
   const kill = async (): Promise<void> => {

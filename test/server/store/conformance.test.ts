@@ -1,23 +1,23 @@
 import { expect } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { BlobHolds } from '../../../src/server/store/blob-holds.ts'
-import { CheckedBlobStore } from '../../../src/server/store/checked-blob-store.ts'
+import { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
+import { VerifyingBlobStore } from '../../../src/server/store/checked-blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
-import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
-import { MetadataFiles } from '../../../src/server/store/disk/metadata-files.ts'
+import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
+import { KeyvFileAdapter } from '../../../src/server/store/disk/metadata-files.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
-import { HoldingBlobStore } from '../../../src/server/store/holding-blob-store.ts'
+import { EvictionSafeBlobStore } from '../../../src/server/store/holding-blob-store.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
-import { blobStoreSuite } from '../conformance/blob-store.suite.ts'
-import { metadataCacheSuite } from '../conformance/metadata-cache.suite.ts'
-import { recordStoreSuite } from '../conformance/record-store.suite.ts'
-import { stateStoreSuite } from '../conformance/state-store.suite.ts'
+import { describeBlobStoreContract } from '../conformance/blob-store.suite.ts'
+import { describeMetadataCacheContract } from '../conformance/metadata-cache.suite.ts'
+import { describeRecordStoreContract } from '../conformance/record-store.suite.ts'
+import { describeStateStoreContract } from '../conformance/state-store.suite.ts'
 import { MemoryBlobStore } from './memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from './memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from './memory/memory-record-store.ts'
 import { MemoryStateStore } from './memory/memory-state-store.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
 const nothing = { [Symbol.asyncDispose]: async () => undefined }
 const checking = {
@@ -26,38 +26,38 @@ const checking = {
   onDamaged: (digest: string) => expect.fail(`${digest} is not damaged`),
 }
 
-async function createDiskDirectories(): Promise<AsyncDisposable & { directories: DurableDirectories }> {
-  const directory = await makeTempFolder()
+async function createDiskDirectories(): Promise<AsyncDisposable & { directories: DurableDirectoryTree }> {
+  const directory = await createTempDirectory()
   return {
-    directories: new DurableDirectories(directory.path),
+    directories: new DurableDirectoryTree(directory.path),
     [Symbol.asyncDispose]: () => directory[Symbol.asyncDispose](),
   }
 }
 
-blobStoreSuite('MemoryBlobStore', async () => ({ ...nothing, store: new MemoryBlobStore() }))
-blobStoreSuite('DiskBlobStore', async () => {
+describeBlobStoreContract('MemoryBlobStore', async () => ({ ...nothing, store: new MemoryBlobStore() }))
+describeBlobStoreContract('DiskBlobStore', async () => {
   const disk = await createDiskDirectories()
   return { ...disk, store: new DiskBlobStore(disk.directories) }
 })
-blobStoreSuite('VerifyingBlobStore over DiskBlobStore', async () => {
+describeBlobStoreContract('VerifyingBlobStore over DiskBlobStore', async () => {
   const disk = await createDiskDirectories()
-  return { ...disk, store: new CheckedBlobStore(new DiskBlobStore(disk.directories), checking) }
+  return { ...disk, store: new VerifyingBlobStore(new DiskBlobStore(disk.directories), checking) }
 })
 
-blobStoreSuite('EvictionSafeBlobStore over MemoryBlobStore', async () => ({
+describeBlobStoreContract('EvictionSafeBlobStore over MemoryBlobStore', async () => ({
   ...nothing,
   store: withHolds(new MemoryBlobStore()),
 }))
 
-recordStoreSuite('MemoryRecordStore', async () => ({ ...nothing, store: new MemoryRecordStore() }))
-recordStoreSuite('DiskRecordStore', async () => {
+describeRecordStoreContract('MemoryRecordStore', async () => ({ ...nothing, store: new MemoryRecordStore() }))
+describeRecordStoreContract('DiskRecordStore', async () => {
   const disk = await createDiskDirectories()
   return { ...disk, store: new DiskRecordStore(disk.directories, silentLog()) }
 })
 
-stateStoreSuite('MemoryStateStore', async () => ({ ...nothing, store: new MemoryStateStore() }))
-stateStoreSuite('the state directory', async () => {
-  const directory = await makeTempFolder()
+describeStateStoreContract('MemoryStateStore', async () => ({ ...nothing, store: new MemoryStateStore() }))
+describeStateStoreContract('the state directory', async () => {
+  const directory = await createTempDirectory()
   const state = await openStateDirectory({ stateDir: directory.path, log: silentLog() })
   const dispose = async (): Promise<void> => {
     await state[Symbol.asyncDispose]()
@@ -66,17 +66,17 @@ stateStoreSuite('the state directory', async () => {
   return { store: state, [Symbol.asyncDispose]: dispose }
 })
 
-metadataCacheSuite('MemoryMetadataCache', async () => ({ ...nothing, cache: new MemoryMetadataCache() }))
-metadataCacheSuite('KeyvMetadataCache over files', async () => {
+describeMetadataCacheContract('MemoryMetadataCache', async () => ({ ...nothing, cache: new MemoryMetadataCache() }))
+describeMetadataCacheContract('KeyvMetadataCache over files', async () => {
   const disk = await createDiskDirectories()
-  return { ...disk, cache: new KeyvMetadataCache({ store: new MetadataFiles(disk.directories), log: silentLog() }) }
+  return { ...disk, cache: new KeyvMetadataCache({ store: new KeyvFileAdapter(disk.directories), log: silentLog() }) }
 })
-metadataCacheSuite('KeyvMetadataCache without memory', async () => {
+describeMetadataCacheContract('KeyvMetadataCache without memory', async () => {
   const disk = await createDiskDirectories()
-  const store = new MetadataFiles(disk.directories)
+  const store = new KeyvFileAdapter(disk.directories)
   return { ...disk, cache: new KeyvMetadataCache({ store, log: silentLog(), maxCharacters: 1 }) }
 })
 
-function withHolds(blobs: MemoryBlobStore): HoldingBlobStore {
-  return new HoldingBlobStore(blobs, new BlobHolds({ blobs, isReferenced: () => false, log: silentLog() }))
+function withHolds(blobs: MemoryBlobStore): EvictionSafeBlobStore {
+  return new EvictionSafeBlobStore(blobs, new BlobHoldTracker({ blobs, isReferenced: () => false, log: silentLog() }))
 }

@@ -5,8 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
 import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
-import { startChild } from './child-process.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { spawnDataDirectoryProcess } from './child-process.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
 async function assertIntact(directory: DataDirectory): Promise<number> {
   let blobs = 0
@@ -29,7 +29,7 @@ async function assertIntact(directory: DataDirectory): Promise<number> {
 }
 
 test('after kill -9 at random times, all stored files are complete and temporary files are cleaned up', async () => {
-  await using dir = await makeTempFolder()
+  await using dir = await createTempDirectory()
   const errors: string[] = []
   const log = pino({ level: 'error' }, { write: (line: string) => errors.push(line) })
   const killDelays: number[] = []
@@ -37,7 +37,7 @@ test('after kill -9 at random times, all stored files are complete and temporary
   let blobs = 0
   // On a busy machine, few blobs are written between two kills. Ten rounds would show nothing then.
   for (let round = 0; round < 10 || blobs <= 10 || leftovers === 0; round += 1) {
-    const child = await startChild(dir.path, 'write')
+    const child = await spawnDataDirectoryProcess(dir.path, 'write')
     expect(child.firstLine, `after ${killDelays}`).toBe('open')
     killDelays.push(randomInt(5, 250))
     await delay(killDelays.at(-1))

@@ -3,10 +3,10 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
 test('a damaged record that cannot be moved to the quarantine counts as missing, and can be written again', async () => {
-  await using directory = await makeTempFolder()
+  await using directory = await createTempDirectory()
   await using data = await openDataDirectory({ dataDir: directory.path, log: silentLog() })
   await data.records.put(['a', 'b'], { whole: true })
   await truncate(join(directory.path, 'records', 'a', 'b.json'), 3)

@@ -3,13 +3,13 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
-let temp: Awaited<ReturnType<typeof makeTempFolder>>
+let temp: Awaited<ReturnType<typeof createTempDirectory>>
 let dataDir: string
 
 beforeEach(async () => {
-  temp = await makeTempFolder()
+  temp = await createTempDirectory()
   dataDir = join(temp.path, 'deep', 'data')
 })
 afterEach(() => temp[Symbol.asyncDispose]())

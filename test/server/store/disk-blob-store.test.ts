@@ -3,17 +3,17 @@ import { readdirSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { sha256 } from '../../../src/server/store/digest.ts'
+import { sha256Hex } from '../../../src/server/store/digest.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
-import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
-let directory: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let store: DiskBlobStore
 
 beforeEach(async () => {
-  directory = await makeTempFolder()
-  store = new DiskBlobStore(new DurableDirectories(directory.path))
+  directory = await createTempDirectory()
+  store = new DiskBlobStore(new DurableDirectoryTree(directory.path))
 })
 afterEach(() => directory[Symbol.asyncDispose]())
 
@@ -68,7 +68,7 @@ test('a damaged blob is moved to the quarantine, and replaces an older copy ther
 
 test('stray files in the blob directory are not listed as blobs', async () => {
   const { digest } = await store.put(Buffer.from('blob'))
-  const other = sha256(Buffer.from('elsewhere'))
+  const other = sha256Hex(Buffer.from('elsewhere'))
   await mkdir(join(directory.path, 'blobs', 'sha256', 'zz'), { recursive: true })
   await writeFile(join(directory.path, 'blobs', 'sha256', 'zz', other), 'elsewhere')
   await writeFile(join(directory.path, 'blobs', 'sha256', 'README'), '')

@@ -7,11 +7,11 @@ import { silentLog } from '../../../src/base/log.ts'
 import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { prefers } from '../../prerequisites.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
 /** A file system of 2 MB in memory, unmounted when disposed; undefined where mounting is not permitted. */
 async function mountSmall(options = 'size=2m'): Promise<(AsyncDisposable & { path: string }) | undefined> {
-  const directory = await makeTempFolder()
+  const directory = await createTempDirectory()
   try {
     execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'tmpfs', directory.path], { stdio: 'ignore' })
   } catch {

@@ -3,18 +3,18 @@ import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
-import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
-let directory: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let store: DiskRecordStore
 let lines: { level: number; msg: string }[]
 
 beforeEach(async () => {
-  directory = await makeTempFolder()
+  directory = await createTempDirectory()
   lines = []
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  store = new DiskRecordStore(new DurableDirectories(directory.path), log)
+  store = new DiskRecordStore(new DurableDirectoryTree(directory.path), log)
 })
 afterEach(() => directory[Symbol.asyncDispose]())
 

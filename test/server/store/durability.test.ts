@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { sha256 } from '../../../src/server/store/digest.ts'
+import { sha256Hex } from '../../../src/server/store/digest.ts'
 import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 
 const bytes = Buffer.from('what must survive a power failure')
-const BLOB = `blobs/sha256/${sha256(bytes).slice(0, 2)}/${sha256(bytes)}`
+const BLOB = `blobs/sha256/${sha256Hex(bytes).slice(0, 2)}/${sha256Hex(bytes)}`
 
 async function download({ blobs }: DataDirectory): Promise<void> {
   await using incoming = await blobs.create()

@@ -5,9 +5,9 @@ import { setTimeout } from 'node:timers/promises'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { packTar } from '../../../src/base/files/tar.ts'
-import { invalidExport } from '../../../src/server/store/directory-entry.ts'
-import { unpackDirectory } from '../../../src/server/store/disk/directory-archive.ts'
-import { unwrapExport } from '../../../src/server/store/disk/export-wrappers.ts'
+import { invalidExportError } from '../../../src/server/store/directory-entry.ts'
+import { unpackExportArchive } from '../../../src/server/store/disk/directory-archive.ts'
+import { decompressExport } from '../../../src/server/store/disk/export-wrappers.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
 function tarOf(files: Record<string, Buffer>): Promise<Buffer> {
@@ -30,7 +30,7 @@ async function* inChunks(file: Buffer, size = 65_536) {
   for (let start = 0; start < file.length; start += size) yield file.subarray(start, start + size)
 }
 
-const unpack = (file: Buffer) => Array.fromAsync(unpackDirectory(inChunks(file)))
+const unpack = (file: Buffer) => Array.fromAsync(unpackExportArchive(inChunks(file)))
 const through = (command: string) => execFileSync('sh', ['-c', command], { input: large, maxBuffer: 4 * large.length })
 
 describe.each([
@@ -43,7 +43,7 @@ describe.each([
       const part = (start: number, end?: number) => compress(small.subarray(start, end))
       const padding = Buffer.alloc(21)
       const file = Buffer.concat([part(0, 100), part(0, 0), part(100, 900), padding, part(900), padding])
-      expect(await buffer(unwrapExport(inChunks(file, size)))).toEqual(small)
+      expect(await buffer(decompressExport(inChunks(file, size)))).toEqual(small)
     },
   )
 
@@ -62,19 +62,19 @@ describe.each([
     const kinds: string[] = []
     const file = Buffer.concat([compress(small), compress(small), compress(small).subarray(0, 12)])
     const read = async () => {
-      for await (const { kind } of unpackDirectory(inChunks(file))) kinds.push(await setTimeout(30, kind))
+      for await (const { kind } of unpackExportArchive(inChunks(file))) kinds.push(await setTimeout(30, kind))
     }
     await expect(read()).rejects.toThrow('damaged or incomplete')
     expect(kinds).toEqual(['record', 'record'])
   })
 
   test('decompression passes on the original error of an interrupted upload', async () => {
-    const error = invalidExport('interrupted')
+    const error = invalidExportError('interrupted')
     async function* upload() {
       yield compress(large).subarray(0, 200_000)
       throw error
     }
-    await expect(Array.fromAsync(unpackDirectory(upload()))).rejects.toBe(error)
+    await expect(Array.fromAsync(unpackExportArchive(upload()))).rejects.toBe(error)
   })
 
   test('rejects an export that expands like a decompression bomb', async () => {
@@ -89,7 +89,7 @@ describe.runIf(hasPrograms('zstd', 'pzstd', 'xz', 'bzip2', 'gpg'))(
     test.each(['gzip', 'zstd', 'zstd --long', 'pzstd -q'])(
       'an export piped through %s is decompressed',
       async (command) => {
-        expect(large.equals(await buffer(unwrapExport(inChunks(through(command)))))).toBe(true)
+        expect(large.equals(await buffer(decompressExport(inChunks(through(command)))))).toBe(true)
       },
     )
 

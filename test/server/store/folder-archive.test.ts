@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import type { DirectoryEntry } from '../../../src/server/store/directory-entry.ts'
-import { packDirectory, unpackDirectory } from '../../../src/server/store/disk/directory-archive.ts'
+import type { ExportEntry } from '../../../src/server/store/directory-entry.ts'
+import { packExportArchive, unpackExportArchive } from '../../../src/server/store/disk/directory-archive.ts'
 
 type BufferedEntry =
   | { readonly key: readonly string[]; readonly document: unknown }
@@ -15,7 +15,7 @@ const entry: fc.Arbitrary<BufferedEntry> = fc.oneof(
   fc.record({ digest: fc.stringMatching(/^[0-9a-f]{64}$/), bytes: fc.stringMatching(/^[a-z]{0,2000}$/) }),
 )
 
-async function* given(entries: readonly BufferedEntry[]): AsyncGenerator<DirectoryEntry> {
+async function* given(entries: readonly BufferedEntry[]): AsyncGenerator<ExportEntry> {
   for (const each of entries) {
     if ('key' in each) yield { kind: 'record', ...each }
     else yield { kind: 'blob', digest: each.digest, size: each.bytes.length, bytes: [Buffer.from(each.bytes)] }
@@ -28,7 +28,7 @@ async function unpack(archive: Buffer, reads = () => true): Promise<BufferedEntr
   async function* chunks() {
     for (let start = 0; start < archive.length; start += 700) yield archive.subarray(start, start + 700)
   }
-  for await (const each of unpackDirectory(chunks())) {
+  for await (const each of unpackExportArchive(chunks())) {
     if (each.kind === 'record') entries.push({ key: each.key, document: each.document })
     else
       entries.push({ digest: each.digest, bytes: reads() ? `${Buffer.concat(await Array.fromAsync(each.bytes))}` : '' })
@@ -37,7 +37,7 @@ async function unpack(archive: Buffer, reads = () => true): Promise<BufferedEntr
 }
 
 const pack = async (entries: readonly BufferedEntry[]) =>
-  Buffer.concat(await Array.fromAsync(packDirectory(given(entries))))
+  Buffer.concat(await Array.fromAsync(packExportArchive(given(entries))))
 
 test('records and blobs are unpacked as they were packed, in order', async () => {
   await fc.assert(

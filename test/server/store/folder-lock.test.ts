@@ -5,17 +5,17 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { FolderLock } from '../../../src/base/files/folder-lock.ts'
-import { describeThisProcess, type LockHolder } from '../../../src/base/files/lock-holder.ts'
-import { startChild } from './child-process.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { DirectoryLock } from '../../../src/base/files/folder-lock.ts'
+import { createLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
+import { spawnDataDirectoryProcess } from './child-process.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
-let temp: Awaited<ReturnType<typeof makeTempFolder>>
+let temp: Awaited<ReturnType<typeof createTempDirectory>>
 let file: string
 let lines: { level: number; msg: string }[]
 
 beforeEach(async () => {
-  temp = await makeTempFolder()
+  temp = await createTempDirectory()
   file = join(temp.path, 'lock')
   lines = []
 })
@@ -26,14 +26,14 @@ interface AcquireOptions {
   readonly heartbeatMs?: number
 }
 
-function acquire(options: AcquireOptions = {}): Promise<FolderLock> {
+function acquire(options: AcquireOptions = {}): Promise<DirectoryLock> {
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  return FolderLock.acquire({ directory: temp.path, key: 'dataDir', log, ...options })
+  return DirectoryLock.acquire({ directory: temp.path, key: 'dataDir', log, ...options })
 }
 
 /** Writes a lock as another process would have. */
 async function writeLock(holder: Partial<LockHolder>, ageMs = 0): Promise<void> {
-  await writeFile(file, JSON.stringify({ ...(await describeThisProcess('theirs', temp.path)), ...holder }))
+  await writeFile(file, JSON.stringify({ ...(await createLockHolder('theirs', temp.path)), ...holder }))
   const at = new Date(Date.now() - ageMs)
   await utimes(file, at, at)
 }
@@ -47,9 +47,9 @@ async function pidThatIsGone(): Promise<number> {
 const inUseError = expect.objectContaining({ code: 'CONFIGURATION', fields: { key: 'dataDir', isInUse: true } })
 
 test("a second process cannot get the lock, and is shown the holder's PID, host, start time and lock file", async () => {
-  await using child = await startChild(temp.path, 'hold')
+  await using child = await spawnDataDirectoryProcess(temp.path, 'hold')
   expect(child.firstLine).toBe('open')
-  await using second = await startChild(temp.path, 'hold')
+  await using second = await spawnDataDirectoryProcess(temp.path, 'hold')
   expect(second.firstLine).toMatch(/^CONFIGURATION /)
   for (const word of [`process ${child.process.pid}`, `on ${hostname()}`, 'since 20', file]) {
     expect(second.firstLine).toContain(word)
@@ -57,11 +57,11 @@ test("a second process cannot get the lock, and is shown the holder's PID, host,
 })
 
 test('after kill -9, the next process takes over the directory lock immediately', async () => {
-  const child = await startChild(temp.path, 'hold')
+  const child = await spawnDataDirectoryProcess(temp.path, 'hold')
   expect(child.firstLine).toBe('open')
   await child[Symbol.asyncDispose]()
   expect(await readdir(temp.path)).toContain('lock')
-  await using next = await startChild(temp.path, 'hold')
+  await using next = await spawnDataDirectoryProcess(temp.path, 'hold')
   expect(next.firstLine).toBe('open')
 })
 
@@ -96,7 +96,7 @@ test('the lock of an exited process can be taken over, but the lock of a running
     await using _lock = await acquire()
   }
   const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)'])
-  const { processStart: _ours, ...holder } = await describeThisProcess('theirs', temp.path)
+  const { processStart: _ours, ...holder } = await createLockHolder('theirs', temp.path)
   await writeFile(file, JSON.stringify({ ...holder, pid: child.pid }))
   await expect(acquire()).rejects.toEqual(inUseError)
   child.kill('SIGKILL')
@@ -125,7 +125,7 @@ test.each([2, 8, 40])('exactly one of %i concurrent attempts takes over a stale 
   for (let round = 0; round < 5; round += 1) {
     await writeLock({ pid: await pidThatIsGone() })
     // Attempts that are a few steps apart are the riskiest: one acts on a lock that another has replaced.
-    const start = async (_: unknown, index: number): Promise<FolderLock> => {
+    const start = async (_: unknown, index: number): Promise<DirectoryLock> => {
       for (let step = 0; step < index * round; step += 4) await stat(temp.path)
       return await acquire()
     }
@@ -147,7 +147,7 @@ test('a process killed while taking over a lock does not block the directory', a
 
 test('exactly one of three concurrent processes takes over a stale lock', async () => {
   await writeLock({ pid: await pidThatIsGone() })
-  const children = await Promise.all([1, 2, 3].map(() => startChild(temp.path, 'hold')))
+  const children = await Promise.all([1, 2, 3].map(() => spawnDataDirectoryProcess(temp.path, 'hold')))
   try {
     expect(children.filter((child) => child.firstLine === 'open')).toHaveLength(1)
   } finally {
@@ -182,12 +182,12 @@ test('the heartbeat recreates a deleted lock file', async () => {
 })
 
 test('a lock file in a copied directory expires 45 seconds after its last heartbeat', async () => {
-  await using child = await startChild(temp.path, 'hold')
+  await using child = await spawnDataDirectoryProcess(temp.path, 'hold')
   expect(child.firstLine).toBe('open')
-  await using copy = await makeTempFolder()
+  await using copy = await createTempDirectory()
   const lock = join(copy.path, 'lock')
-  const acquireCopy = (): Promise<FolderLock> =>
-    FolderLock.acquire({ directory: copy.path, key: 'dataDir', log: pino({ level: 'silent' }) })
+  const acquireCopy = (): Promise<DirectoryLock> =>
+    DirectoryLock.acquire({ directory: copy.path, key: 'dataDir', log: pino({ level: 'silent' }) })
   for (const [ageMs, taken] of [
     [5_000, false],
     [60_000, true],
@@ -198,6 +198,6 @@ test('a lock file in a copied directory expires 45 seconds after its last heartb
     if (!taken) await expect(acquireCopy()).rejects.toThrow('is a copy')
     else await (await acquireCopy())[Symbol.asyncDispose]()
   }
-  await using second = await startChild(temp.path, 'hold')
+  await using second = await spawnDataDirectoryProcess(temp.path, 'hold')
   expect(second.firstLine).toMatch(/^CONFIGURATION /)
 })

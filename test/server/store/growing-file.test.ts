@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
-import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
+import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
 import { GrowingFile } from '../../../src/server/store/disk/growing-file.ts'
 import { TempFile } from '../../../src/server/store/disk/temp-file.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
 const MIB = 1024 * 1024
 
@@ -10,8 +10,8 @@ const MIB = 1024 * 1024
 test.each(['sync', 'write'] as const)(
   'a disk error in a background %s is thrown, and the file is not committed',
   async (step) => {
-    await using directory = await makeTempFolder()
-    await using file = await GrowingFile.open(new DurableDirectories(directory.path))
+    await using directory = await createTempDirectory()
+    await using file = await GrowingFile.open(new DurableDirectoryTree(directory.path))
     using spy = vi.spyOn(TempFile.prototype, step).mockRejectedValueOnce(new Error('EIO'))
     const fill = async (): Promise<void> => {
       for (let block = 0; block < 18; block++) await file.append(Buffer.alloc(MIB, block))
@@ -24,9 +24,9 @@ test.each(['sync', 'write'] as const)(
 )
 
 test('a large file is synced while it grows, one sync at a time', async () => {
-  await using directory = await makeTempFolder()
-  await using first = await GrowingFile.open(new DurableDirectories(directory.path))
-  await using second = await GrowingFile.open(new DurableDirectories(directory.path))
+  await using directory = await createTempDirectory()
+  await using first = await GrowingFile.open(new DurableDirectoryTree(directory.path))
+  await using second = await GrowingFile.open(new DurableDirectoryTree(directory.path))
   let running = 0
   let most = 0
   let syncs = 0

@@ -1,20 +1,20 @@
 import { randomBytes } from 'node:crypto'
 import { beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { BlobHolds } from '../../../src/server/store/blob-holds.ts'
-import { sha256 } from '../../../src/server/store/digest.ts'
-import { HoldingBlobStore } from '../../../src/server/store/holding-blob-store.ts'
+import { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
+import { sha256Hex } from '../../../src/server/store/digest.ts'
+import { EvictionSafeBlobStore } from '../../../src/server/store/holding-blob-store.ts'
 import { MemoryBlobStore } from './memory/memory-blob-store.ts'
 
-let holds: BlobHolds
-let store: HoldingBlobStore
+let holds: BlobHoldTracker
+let store: EvictionSafeBlobStore
 const bytes = randomBytes(1_000)
-const digest = sha256(bytes)
+const digest = sha256Hex(bytes)
 
 beforeEach(() => {
   const blobs = new MemoryBlobStore()
-  holds = new BlobHolds({ blobs, isReferenced: () => false, log: silentLog() })
-  store = new HoldingBlobStore(blobs, holds)
+  holds = new BlobHoldTracker({ blobs, isReferenced: () => false, log: silentLog() })
+  store = new EvictionSafeBlobStore(blobs, holds)
 })
 
 test('a blob is protected from deletion until its last reader closes it', async () => {
@@ -46,7 +46,7 @@ test('opening a missing or unreadable blob does not leave it marked as in use', 
   inner.open = async () => {
     throw new Error('broken')
   }
-  await new HoldingBlobStore(inner, holds).open(digest).catch(() => undefined)
+  await new EvictionSafeBlobStore(inner, holds).open(digest).catch(() => undefined)
   expect(holds.isHeld(digest)).toBe(false)
 })
 

@@ -2,23 +2,23 @@ import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
-import { MetadataFiles } from '../../../src/server/store/disk/metadata-files.ts'
+import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
+import { KeyvFileAdapter } from '../../../src/server/store/disk/metadata-files.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
-let directory: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let lines: { level: number; msg: string; failures: number }[]
 
 beforeEach(async () => {
-  directory = await makeTempFolder()
+  directory = await createTempDirectory()
   lines = []
 })
 afterEach(() => directory[Symbol.asyncDispose]())
 
 function openCache(maxCharacters?: number): KeyvMetadataCache {
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  const store = new MetadataFiles(new DurableDirectories(directory.path))
+  const store = new KeyvFileAdapter(new DurableDirectoryTree(directory.path))
   return new KeyvMetadataCache({ store, log, ...(maxCharacters === undefined ? {} : { maxCharacters }) })
 }
 

@@ -8,19 +8,20 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
-import type { StateStore } from '../../../src/server/store/state-store.ts'
-import { makeTempFolder } from './temp-folder.ts'
+import type { InstanceStateStore } from '../../../src/server/store/state-store.ts'
+import { createTempDirectory } from './temp-folder.ts'
 
-let temp: Awaited<ReturnType<typeof makeTempFolder>>
+let temp: Awaited<ReturnType<typeof createTempDirectory>>
 let stateDir: string
 
 beforeEach(async () => {
-  temp = await makeTempFolder()
+  temp = await createTempDirectory()
   stateDir = join(temp.path, 'deep', 'state')
 })
 afterEach(() => temp[Symbol.asyncDispose]())
 
-const openIt = (log = silentLog()): Promise<StateStore & AsyncDisposable> => openStateDirectory({ stateDir, log })
+const openIt = (log = silentLog()): Promise<InstanceStateStore & AsyncDisposable> =>
+  openStateDirectory({ stateDir, log })
 const file = (name: string): string => join(stateDir, 'journals', `${name}.ndjson`)
 const modeOf = async (path: string): Promise<number> => (await stat(path)).mode & 0o777
 

@@ -1,7 +1,7 @@
 import { constants } from 'node:os'
 import { expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { storageError } from '../../../src/base/files/storage-error.ts'
+import { toStorageError } from '../../../src/base/files/storage-error.ts'
 
 const failure = (code: string, errno: number): Error => Object.assign(new Error(code), { code, errno: -errno })
 
@@ -13,7 +13,7 @@ test.each([
   ['EACCES', constants.errno.EACCES, 'STORAGE_FAILED', 'EACCES'],
 ])('the system error %s becomes a storage error with the operation, path and reason', (code, errno, expected, why) => {
   const cause = failure(code, errno)
-  const error = storageError('write', '/data/x', cause)
+  const error = toStorageError('write', '/data/x', cause)
   expect(error).toMatchObject({
     code: expected,
     message: `Cannot write /data/x: ${why}.`,
@@ -22,7 +22,7 @@ test.each([
   expect(error.cause).toBe(cause)
 })
 
-test('storageError returns an existing MirrorError unchanged', () => {
+test('toStorageError returns an existing MirrorError unchanged', () => {
   const error = new MirrorError('STORAGE_FULL', 'full', { operation: 'write' })
-  expect(storageError('commit', '/data/x', error)).toBe(error)
+  expect(toStorageError('commit', '/data/x', error)).toBe(error)
 })

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 /** Disposing of the directory deletes it with all its contents. */
-export async function makeTempFolder(): Promise<AsyncDisposable & { readonly path: string }> {
+export async function createTempDirectory(): Promise<AsyncDisposable & { readonly path: string }> {
   const path = await mkdtemp(join(tmpdir(), 'store-test-'))
   return {
     path,

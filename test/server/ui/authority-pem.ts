@@ -1,5 +1,5 @@
 /** A CA certificate like those that the mirror creates. Its private key was discarded. */
-export const AUTHORITY_PEM = `-----BEGIN CERTIFICATE-----
+export const SAMPLE_CA_PEM = `-----BEGIN CERTIFICATE-----
 MIIB6zCCAZKgAwIBAgIQeODWyxVHqtOjRaVH6qNM4jAKBggqhkjOPQQDAjAqMSgw
 JgYDVQQDEx9UZXJyYW1pcnJvciBwcml2YXRlIENBIGVhYTM0Y2UyMB4XDTI2MTEz
 MDA3MTcxOFoXDTM2MTEyODA3MTcxOFowKjEoMCYGA1UEAxMfVGVycmFtaXJyb3Ig

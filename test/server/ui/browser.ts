@@ -16,7 +16,7 @@ const ARGUMENTS = [
 ]
 
 /** Returns the path of Debian's `chromium`. If it is not on the PATH, reports that and returns undefined. */
-export function chromiumAvailable(): string | undefined {
+export function findChromium(): string | undefined {
   for (const directory of (process.env.PATH ?? '').split(delimiter)) {
     const path = join(directory, 'chromium')
     try {
@@ -32,13 +32,13 @@ export function chromiumAvailable(): string | undefined {
 
 /** Starts the browser. The caller closes it. */
 export async function launchBrowser(): Promise<Browser> {
-  const executablePath = chromiumAvailable()
+  const executablePath = findChromium()
   if (executablePath === undefined) throw new Error('chromium is not installed')
   return chromium.launch({ executablePath, args: ARGUMENTS })
 }
 
 /** A browser page, and the errors that occurred on it. */
-export interface WatchedPage extends AsyncDisposable {
+export interface MonitoredBrowserPage extends AsyncDisposable {
   readonly page: Page
   readonly context: BrowserContext
   /** Console messages (including CSP violations), exceptions and failed requests. */
@@ -46,11 +46,11 @@ export interface WatchedPage extends AsyncDisposable {
 }
 
 /** Opens a URL in its own browser context, which is closed with the page. */
-export async function openPage(
+export async function openBrowserPage(
   browser: Browser,
   url: string,
   options: BrowserContextOptions = {},
-): Promise<WatchedPage> {
+): Promise<MonitoredBrowserPage> {
   const context = await browser.newContext({ ignoreHTTPSErrors: true, ...options })
   const page = await context.newPage()
   const problems: string[] = []

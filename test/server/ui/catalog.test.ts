@@ -1,44 +1,48 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
-import { fetchModule } from '../../fixtures/module-client.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
-import { publishFiles } from '../../fixtures/origin/sample-modules.ts'
-import { as, HOST, twoTeams } from '../access/two-teams.ts'
-import { MARKUP, visit } from './visit.ts'
+import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
+import { SHARED_REGISTRY_HOST, twoTeamsConfig, withTestToken } from '../access/two-teams.ts'
+import { fetchHtmlPage, XSS_PAYLOAD } from './visit.ts'
 
 const PUBLIC = 'registry.terraform.io'
 const LINUX = 'linux_amd64'
-const WIDGET = `/browse/providers/${HOST}/acme/widget`
+const WIDGET = `/browse/providers/${SHARED_REGISTRY_HOST}/acme/widget`
 const ALL = { page: { catalog: 'all' } }
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 
 beforeAll(async () => {
-  origin = opened.use(await startOrigin({ hosts: [HOST, PUBLIC] }))
-  const key = await createOriginKey({ userId: `Acme ${MARKUP}` })
+  origin = opened.use(await startOrigin({ hosts: [SHARED_REGISTRY_HOST, PUBLIC] }))
+  const key = await createOriginSigningKey({ userId: `Acme ${XSS_PAYLOAD}` })
   for (const version of ['1.0.0', '1.1.0', '2.0.0'])
     await origin.publish({ provider: 'acme/widget', version, key, platforms: [LINUX, 'darwin_arm64'] })
   for (const provider of ['red/secret', `${PUBLIC}/acme/open`])
     await origin.publish({ provider, version: '1.0.0', platforms: [LINUX] })
-  const readme = `# Network\n\n${MARKUP}\n\n[click](javascript:alert(1))`
-  publishFiles(origin, 'acme/net/aws', '1.0.0', { 'main.tf': '# net', 'README.md': readme, 'sub/README.md': 'wrong' })
+  const readme = `# Network\n\n${XSS_PAYLOAD}\n\n[click](javascript:alert(1))`
+  publishModuleFiles(origin, 'acme/net/aws', '1.0.0', {
+    'main.tf': '# net',
+    'README.md': readme,
+    'sub/README.md': 'wrong',
+  })
   mirror = opened.use(await startMirror({ origin, config: ALL }))
   for (const version of ['1.0.0', '1.1.0']) await mirror.archive('acme/widget', version, LINUX)
   for (const provider of ['red/secret', `${PUBLIC}/acme/open`]) await mirror.archive(provider, '1.0.0', LINUX)
-  await fetchModule(mirror, 'acme/net/aws', '1.0.0')
+  await fetchModuleFiles(mirror, 'acme/net/aws', '1.0.0')
 }, 120_000)
 afterAll(() => opened.disposeAsync())
 
 describe('the catalog', () => {
   test('lists the last used provider first, and contacts no origin', async () => {
     origin.reset()
-    expect((await visit(mirror, '/browse/providers')).text).toMatch(
+    expect((await fetchHtmlPage(mirror, '/browse/providers')).text).toMatch(
       /acme\/open.*red\/secret.*acme\/widget .* 1.1.0 2 versions linux_amd64 Acme/,
     )
-    await visit(mirror, WIDGET)
+    await fetchHtmlPage(mirror, WIDGET)
     expect(origin.requests).toEqual([])
   })
 
@@ -48,41 +52,43 @@ describe('the catalog', () => {
     ['terraform', 'No cached provider matches'],
     ['acme/wigdet', 'Did you mean acme/widget'],
   ])('a search for "%s" shows "%s"', async (q, expected) => {
-    const { text } = await visit(mirror, `/browse/providers?${new URLSearchParams({ q })}`)
+    const { text } = await fetchHtmlPage(mirror, `/browse/providers?${new URLSearchParams({ q })}`)
     expect(text).toContain(expected)
     expect(text).not.toContain('red/secret')
   })
 
   test('shows which platforms of a version are cached, available, or neither', async () => {
-    const { text } = await visit(mirror, WIDGET)
+    const { text } = await fetchHtmlPage(mirror, WIDGET)
     expect(text).toContain('2 of 3 versions')
     expect(text).toContain('version = &quot;~&gt; 1.1&quot;')
     expect(text).toMatch(/1\.1\.0 \w+ \d+, \d+ \d+ bytes Cached Not available Available Not available/)
     expect(text).not.toContain('2.0.0')
-    expect((await visit(mirror, `${WIDGET}?all=1`)).text).toContain('2.0.0')
-    expect((await visit(mirror, `${WIDGET}?version=1.0.0`)).text).toContain('version = &quot;1.0.0&quot;')
+    expect((await fetchHtmlPage(mirror, `${WIDGET}?all=1`)).text).toContain('2.0.0')
+    expect((await fetchHtmlPage(mirror, `${WIDGET}?version=1.0.0`)).text).toContain('version = &quot;1.0.0&quot;')
   })
 
   test.each([
     ['/providers/', 'browse/providers'],
-    [`/providers/${HOST}/acme/widget/`, WIDGET.slice(1)],
+    [`/providers/${SHARED_REGISTRY_HOST}/acme/widget/`, WIDGET.slice(1)],
   ])('redirects a browser from %s to the catalog, but gives other clients ROUTE_NOT_FOUND', async (path, target) => {
-    expect((await visit(mirror, path)).headers.location).toBe(mirror.url + target)
+    expect((await fetchHtmlPage(mirror, path)).headers.location).toBe(mirror.url + target)
     expect((await mirror.request(path)).json().code).toBe('ROUTE_NOT_FOUND')
   })
 
   test('serves 40 concurrent views of a module page', async () => {
-    const views = Array.from({ length: 40 }, () => visit(mirror, `/browse/modules/${HOST}/acme/net/aws`))
+    const views = Array.from({ length: 40 }, () =>
+      fetchHtmlPage(mirror, `/browse/modules/${SHARED_REGISTRY_HOST}/acme/net/aws`),
+    )
     expect(new Set((await Promise.all(views)).map(({ status }) => status))).toEqual(new Set([200]))
   })
 
   test.each([
     '/browse/providers',
-    `/browse/providers?${new URLSearchParams({ q: `">${MARKUP}`, origin: MARKUP })}`,
+    `/browse/providers?${new URLSearchParams({ q: `">${XSS_PAYLOAD}`, origin: XSS_PAYLOAD })}`,
     WIDGET,
-    `/browse/modules/${HOST}/acme/net/aws`,
+    `/browse/modules/${SHARED_REGISTRY_HOST}/acme/net/aws`,
   ])('escapes injected HTML at %s', async (path) => {
-    const { html } = await visit(mirror, path)
+    const { html } = await fetchHtmlPage(mirror, path)
     expect(html).toContain('&lt;script&gt;alert(1)')
     expect(html).not.toMatch(/<img|<script>alert|href="javascript/)
   })
@@ -90,11 +96,11 @@ describe('the catalog', () => {
   test.each([
     '/browse/x',
     '/browse/providers/a',
-    `/browse/modules/${HOST}/acme/widget`,
+    `/browse/modules/${SHARED_REGISTRY_HOST}/acme/widget`,
     '/browse/repositories/a/b',
     '/browse/providers/a/b/%C3',
   ])('responds with 400 or 404 to the invalid catalog path %s', async (path) =>
-    expect((await visit(mirror, path)).status).toBeOneOf([400, 404]),
+    expect((await fetchHtmlPage(mirror, path)).status).toBeOneOf([400, 404]),
   )
 })
 
@@ -105,7 +111,7 @@ describe('the manual', () => {
     for (const link of links) {
       const [path = '', id] = link.split('#')
       if (!pages.has(path)) {
-        const { status, html } = await visit(mirror, path)
+        const { status, html } = await fetchHtmlPage(mirror, path)
         expect(status, link).toBeOneOf([200, 302])
         pages.set(path, html)
         for (const [, href = ''] of html.matchAll(/(?:href|src)="(?!https?:|data:|mailto:|[./]*browse)([^"]+)"/g))
@@ -119,46 +125,51 @@ describe('the manual', () => {
   }, 120_000)
 
   test('the manual index matches the README, and its links work behind a path prefix', async () => {
-    const [index, readme] = await Promise.all([visit(mirror, '/docs/'), visit(mirror, '/README.md')])
+    const [index, readme] = await Promise.all([fetchHtmlPage(mirror, '/docs/'), fetchHtmlPage(mirror, '/README.md')])
     expect(readme.text).toContain(`Documentation ${index.text.split(' Search ')[1]}`)
     expect(index.html).toContain('href="../docs/configuration.md"')
     expect(index.html).toContain('action="../docs/"')
   })
 
   test('manual search links to the section, highlights the matches, and escapes the query', async () => {
-    expect((await visit(mirror, '/docs/?q=not_cached')).html).toMatch(
+    expect((await fetchHtmlPage(mirror, '/docs/?q=not_cached')).html).toMatch(
       /href="\.\.\/docs\/[\w-]+\.md#[\w-]+".*\n<p><mark>NOT_CACHED<\/mark>/,
     )
-    const { status, html } = await visit(mirror, `/docs/?${new URLSearchParams({ q: `">${MARKUP}([\\`.repeat(9) })}`)
+    const { status, html } = await fetchHtmlPage(
+      mirror,
+      `/docs/?${new URLSearchParams({ q: `">${XSS_PAYLOAD}([\\`.repeat(9) })}`,
+    )
     expect(status).toBe(200)
     expect(html).not.toMatch(/<img|<script>alert/)
   })
 
   test('redirects a browser from a moved manual page to its new location', async () => {
-    expect((await visit(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
-    const { location } = (await visit(mirror, '/docs/git-sandbox.md')).headers
+    expect((await fetchHtmlPage(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
+    const { location } = (await fetchHtmlPage(mirror, '/docs/git-sandbox.md')).headers
     expect(location).toBe(`${mirror.url}docs/security.md#git-sandbox`)
   })
 })
 
 describe('catalog visibility', () => {
   test('a policy hides names and versions from lists, searches, suggestions and pages', async () => {
-    await mirror.reload({ ...ALL, ...twoTeams(), policy: { versions: { '*/acme/widget': '< 1.1' } } })
-    const seen = async (path: string, team = 'blue') => (await visit(mirror, path, as(team))).text
+    await mirror.reload({ ...ALL, ...twoTeamsConfig(), policy: { versions: { '*/acme/widget': '< 1.1' } } })
+    const seen = async (path: string, team = 'blue') => (await fetchHtmlPage(mirror, path, withTestToken(team))).text
     expect(await seen('/browse/providers', 'red')).toContain('red/secret')
     for (const path of ['/browse/providers', '/browse/providers?q=secrte', `${WIDGET}?all=1&version=1.1.0`])
       expect(await seen(path)).not.toMatch(/secret|acme\/open|1\.1\.0|2\.0\.0|2 versions/)
     expect(await seen('/browse/providers?q=1.1.0')).toContain('No cached provider matches')
-    expect(await seen(`/browse/providers/${HOST}/red/secret`)).toBe(await seen(`/browse/providers/${HOST}/blue/none`))
+    expect(await seen(`/browse/providers/${SHARED_REGISTRY_HOST}/red/secret`)).toBe(
+      await seen(`/browse/providers/${SHARED_REGISTRY_HOST}/blue/none`),
+    )
   })
 
   test('a browser without a token is told how to sign in', async () => {
-    await mirror.reload({ ...ALL, ...twoTeams() })
-    const { status, headers, text } = await visit(mirror, WIDGET)
+    await mirror.reload({ ...ALL, ...twoTeamsConfig() })
+    const { status, headers, text } = await fetchHtmlPage(mirror, WIDGET)
     expect([status, headers['www-authenticate']]).toEqual([401, expect.stringContaining('Basic')])
     expect(text).toContain('your token as the password')
-    expect((await visit(mirror, '/docs/?q=token')).status).toBe(401)
-    expect((await visit(mirror, '/', as('expired'))).text).toContain('TOKEN_EXPIRED')
+    expect((await fetchHtmlPage(mirror, '/docs/?q=token')).status).toBe(401)
+    expect((await fetchHtmlPage(mirror, '/', withTestToken('expired'))).text).toContain('TOKEN_EXPIRED')
     expect((await mirror.request(WIDGET)).json().code).toBe('CREDENTIALS_MISSING')
   })
 
@@ -170,20 +181,20 @@ describe('catalog visibility', () => {
       ['2.0.0', 0],
     ] as const)
       origin.page(
-        HOST,
+        SHARED_REGISTRY_HOST,
         `/v1/providers/acme/widget/${version}`,
         jsonReply(200, { published_at: new Date(Date.now() - days * 86_400_000) }),
       )
     await mirror.index('acme/widget')
-    await expect.poll(async () => (await visit(mirror, WIDGET)).text).toMatch(/2\.0\.0 Available on/)
+    await expect.poll(async () => (await fetchHtmlPage(mirror, WIDGET)).text).toMatch(/2\.0\.0 Available on/)
   })
 
   test('a mirror without auth lists only the public registries by default', async () => {
     await mirror.reload({})
     await mirror.restart()
-    const { text } = await visit(mirror, '/browse/providers')
+    const { text } = await fetchHtmlPage(mirror, '/browse/providers')
     expect(text).toContain('acme/open')
-    expect(text).not.toMatch(new RegExp(`widget|secret|${HOST}`))
-    expect((await visit(mirror, WIDGET)).status).toBe(404)
+    expect(text).not.toMatch(new RegExp(`widget|secret|${SHARED_REGISTRY_HOST}`))
+    expect((await fetchHtmlPage(mirror, WIDGET)).status).toBe(404)
   })
 })

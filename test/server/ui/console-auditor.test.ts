@@ -1,13 +1,19 @@
 import { hash } from 'node:crypto'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { askAdmin, readToken } from '../../fixtures/admin-client.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
-import { IssuerKey, identityEntry } from '../access/issuer.ts'
-import { as, HOST, tokenEntry, tokenOf, twoTeams } from '../access/two-teams.ts'
-import { signIn } from './console-client.ts'
-import { MARKUP } from './visit.ts'
+import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import { createIdentityConfig, TestJwtSigningKey } from '../access/issuer.ts'
+import {
+  createTokenConfig,
+  getTestToken,
+  SHARED_REGISTRY_HOST,
+  twoTeamsConfig,
+  withTestToken,
+} from '../access/two-teams.ts'
+import { signInToConsole } from './console-client.ts'
+import { XSS_PAYLOAD } from './visit.ts'
 
 const LINUX = 'linux_amd64'
 const ROLES = { metrics: false, publish: false, read: true, write: true }
@@ -16,10 +22,10 @@ const PAGES = [
   ...['usage?group=version', 'usage-csv', 'item?q=acme/widget+1.9.0'],
 ]
 const opened = new AsyncDisposableStack()
-const issuer = new IssuerKey()
+const issuer = new TestJwtSigningKey()
 let origin: TestOrigin
-let mirror: LocalMirror
-let reader: Awaited<ReturnType<typeof signIn>>
+let mirror: InProcessTestMirror
+let reader: Awaited<ReturnType<typeof signInToConsole>>
 
 const roleEntry = (role: string) => ({ role, ...(role === 'publish' && { addresses: ['tf.acme.example/team/*'] }) })
 const job = (repository: string) => ({ headers: { authorization: `Bearer ${issuer.jwt({ repository })}` } })
@@ -27,15 +33,15 @@ const job = (repository: string) => ({ headers: { authorization: `Bearer ${issue
 function configWith(more: object = {}, auth: object = {}) {
   const roles = Object.keys(ROLES)
   const identities = [
-    ...roles.map((role) => identityEntry(origin, { name: role, claims: { role }, admin: roleEntry(role) })),
-    identityEntry(origin, { name: 'ci', claims: { ref: 'refs/heads/main' } }),
-    identityEntry(origin, { name: 'odd', claims: { team: MARKUP } }),
+    ...roles.map((role) => createIdentityConfig(origin, { name: role, claims: { role }, admin: roleEntry(role) })),
+    createIdentityConfig(origin, { name: 'ci', claims: { ref: 'refs/heads/main' } }),
+    createIdentityConfig(origin, { name: 'odd', claims: { team: XSS_PAYLOAD } }),
   ]
-  const login = { identity: 'ci', clientId: 'cli', browser: { clientId: 'web', clientSecret: tokenOf('web') } }
+  const login = { identity: 'ci', clientId: 'cli', browser: { clientId: 'web', clientSecret: getTestToken('web') } }
   return {
-    ...twoTeams({ anonymous: 'public', identities, login, linkKey: `${tokenOf('link')}-key`, ...auth }),
-    defaultOrigin: HOST,
-    admin: { tokens: Object.fromEntries(roles.map((role) => [role, tokenEntry(role, roleEntry(role))])) },
+    ...twoTeamsConfig({ anonymous: 'public', identities, login, linkKey: `${getTestToken('link')}-key`, ...auth }),
+    defaultOrigin: SHARED_REGISTRY_HOST,
+    admin: { tokens: Object.fromEntries(roles.map((role) => [role, createTokenConfig(role, roleEntry(role))])) },
     ...more,
   }
 }
@@ -45,15 +51,15 @@ beforeAll(async () => {
   issuer.publishAt(origin)
   for (const version of ['1.9.0', '1.10.0'])
     await origin.publish({ provider: 'acme/widget', version, platforms: [LINUX] })
-  const listedKeys = [await createOriginKey()]
+  const listedKeys = [await createOriginSigningKey()]
   await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys, platforms: [LINUX] })
   mirror = opened.use(await startMirror({ origin, config: configWith() }))
-  await mirror.archive('acme/widget', '1.10.0', LINUX, as('red'))
+  await mirror.archive('acme/widget', '1.10.0', LINUX, withTestToken('red'))
   await mirror.archive('acme/widget', '1.9.0', LINUX, job('=1+2;@SUM(A1)'))
   for (let index = 0; index < 60; index++) await mirror.version('acme/widget', '1.9.0', job(`acme/app-${index}`))
-  const items = [`${HOST}/acme/widget 1.9.0`, `${HOST}/acme/absent`]
-  await askAdmin(mirror, '/pins/base', { method: 'PUT', body: { items } })
-  reader = await signIn(mirror, tokenOf('read'))
+  const items = [`${SHARED_REGISTRY_HOST}/acme/widget 1.9.0`, `${SHARED_REGISTRY_HOST}/acme/absent`]
+  await requestAdmin(mirror, '/pins/base', { method: 'PUT', body: { items } })
+  reader = await signInToConsole(mirror, getTestToken('read'))
 }, 120_000)
 afterAll(() => opened.disposeAsync())
 
@@ -61,18 +67,18 @@ describe('console access by role', () => {
   test.each([...Object.entries(ROLES), ['red', false] as const])(
     'the token %s can read the console and the audit log: %s',
     async (name, may) => {
-      const { open } = await signIn(mirror, tokenOf(name))
+      const { open } = await signInToConsole(mirror, getTestToken(name))
       for (const page of PAGES) expect((await open(page)).status, page).toBe(may ? 200 : 401)
       const denied = name in ROLES ? 403 : 401
-      for (const token of [tokenOf(name), issuer.jwt({ role: name })])
-        expect((await askAdmin(mirror, '/audit', { token })).status).toBe(may ? 200 : denied)
+      for (const token of [getTestToken(name), issuer.jwt({ role: name })])
+        expect((await requestAdmin(mirror, '/audit', { token })).status).toBe(may ? 200 : denied)
     },
   )
 
   test('no console page contains a secret, a token hash or injected HTML', async () => {
     const tokens = [
-      await readToken(mirror),
-      ...['red', 'blue', 'revoked', 'expired', ...Object.keys(ROLES)].map(tokenOf),
+      await readAdminToken(mirror),
+      ...['red', 'blue', 'revoked', 'expired', ...Object.keys(ROLES)].map(getTestToken),
     ]
     const hashes = tokens.map((token) => hash('sha256', token).slice(0, 10))
     for (const page of PAGES) {
@@ -120,9 +126,11 @@ describe('the configuration pages of the console', () => {
           programs: { exclude: ['tofu'] },
           versions: { '*/a/b': '!= 1.0.0' },
         },
-        admin: { tokens: { ...admin.tokens, newcomer: tokenEntry('newcomer', { role: 'read', expires: soon }) } },
+        admin: {
+          tokens: { ...admin.tokens, newcomer: createTokenConfig('newcomer', { role: 'read', expires: soon }) },
+        },
       },
-      { identities: [...Object(auth).identities, identityEntry(origin, { name: 'added' })] },
+      { identities: [...Object(auth).identities, createIdentityConfig(origin, { name: 'added' })] },
     )
     await mirror.reload(changed)
     await mirror.reload({ ...configWith(), unknown: true })
@@ -145,11 +153,11 @@ describe('the usage page', () => {
 
   test('the usage CSV has all filtered rows without paging, and neutralizes formulas', async () => {
     const headers = { cookie: reader.cookie }
-    const response = await askAdmin(mirror, '//console/usage-csv?version=1.9', { token: null, headers })
+    const response = await requestAdmin(mirror, '//console/usage-csv?version=1.9', { token: null, headers })
     const lines = response.text.split('\r\n')
     expect(response.headers['content-type']).toContain('text/csv')
     expect(lines).toHaveLength(1 + 61 + 1)
-    expect(response.text).toContain(`"${HOST}/acme/widget","1.9.0","ci","'=1+2;'@SUM(A1)","20`)
+    expect(response.text).toContain(`"${SHARED_REGISTRY_HOST}/acme/widget","1.9.0","ci","'=1+2;'@SUM(A1)","20`)
   })
 })
 
@@ -175,7 +183,7 @@ describe('the status color on an item page', () => {
     await mirror.version('acme/forged', '1.0.0')
     expect(await colorsOf('acme/forged 1.0.0')).toMatchObject(red)
     await mirror.restart()
-    reader = await signIn(mirror, tokenOf('read'))
+    reader = await signInToConsole(mirror, getTestToken('read'))
     for (const q of ['acme/forged 1.0.0', 'acme/forged']) expect(await colorsOf(q)).toMatchObject(red)
   })
 

@@ -1,9 +1,9 @@
-import { askAdmin } from '../../fixtures/admin-client.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { mainText } from './visit.ts'
+import { extractMainText } from './visit.ts'
 
 /** Posts a form with the headers that a browser sends from a console page. */
-export function postForm(
+export function postConsoleForm(
   mirror: TestMirror,
   page: string,
   fields: Record<string, string>,
@@ -15,18 +15,24 @@ export function postForm(
     'content-type': 'application/x-www-form-urlencoded',
   }
   const body = String(new URLSearchParams(fields))
-  return askAdmin(mirror, `//console/${page}`, { method: 'POST', token: null, body, headers: { ...own, ...headers } })
+  return requestAdmin(mirror, `//console/${page}`, {
+    method: 'POST',
+    token: null,
+    body,
+    headers: { ...own, ...headers },
+  })
 }
 
 /** Returns a client that acts like a browser without JavaScript. */
-export async function signIn(mirror: TestMirror, token: string) {
-  const [cookie = ''] = (await postForm(mirror, 'sign-in', { token })).headers['set-cookie']?.[0]?.split(';') ?? []
+export async function signInToConsole(mirror: TestMirror, token: string) {
+  const [cookie = ''] =
+    (await postConsoleForm(mirror, 'sign-in', { token })).headers['set-cookie']?.[0]?.split(';') ?? []
   async function open(page: string, at = mirror) {
-    const { status, text: html } = await askAdmin(at, `//console/${page}`, { token: null, headers: { cookie } })
-    return { status, html, text: mainText(html) }
+    const { status, text: html } = await requestAdmin(at, `//console/${page}`, { token: null, headers: { cookie } })
+    return { status, html, text: extractMainText(html) }
   }
   const [, csrf = ''] = /name="csrf" value="([^"]+)"/.exec((await open('jobs')).html) ?? []
   const post = (page: string, fields: Record<string, string>, headers: Record<string, string> = {}) =>
-    postForm(mirror, page, { csrf, ...fields }, { cookie, ...headers })
+    postConsoleForm(mirror, page, { csrf, ...fields }, { cookie, ...headers })
   return { cookie, open, post }
 }

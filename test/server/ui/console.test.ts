@@ -3,31 +3,40 @@ import { appendFile, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { PROBE_HEADER } from '../../../src/terraform/protocol/probe.ts'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
-import { fetchModule } from '../../fixtures/module-client.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
-import { publishFiles } from '../../fixtures/origin/sample-modules.ts'
+import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
-import { IssuerKey, identityEntry } from '../access/issuer.ts'
-import { as, HOST, operate, tokenEntry, tokenOf, twoTeams } from '../access/two-teams.ts'
-import { postForm, signIn } from './console-client.ts'
-import { MARKUP, mainText } from './visit.ts'
+import { createIdentityConfig, TestJwtSigningKey } from '../access/issuer.ts'
+import {
+  createTokenConfig,
+  getTestToken,
+  runOperatorCommand,
+  SHARED_REGISTRY_HOST,
+  twoTeamsConfig,
+  withTestToken,
+} from '../access/two-teams.ts'
+import { postConsoleForm, signInToConsole } from './console-client.ts'
+import { extractMainText, XSS_PAYLOAD } from './visit.ts'
 
 const LINUX = 'linux_amd64'
 const opened = new AsyncDisposableStack()
-const [issuer, clock] = [new IssuerKey(), new TestClock()]
+const [issuer, clock] = [new TestJwtSigningKey(), new TestClock()]
 let origin: TestOrigin
-let mirror: LocalMirror
-let writer: Awaited<ReturnType<typeof signIn>>
+let mirror: InProcessTestMirror
+let writer: Awaited<ReturnType<typeof signInToConsole>>
 
 function configWith(more: object = {}, roles: object = { oncall: 'write', auditor: 'read', scraper: 'metrics' }) {
-  const tokens = Object.fromEntries(Object.entries(roles).map(([name, role]) => [name, tokenEntry(name, { role })]))
-  const identities = [identityEntry(origin, { name: 'ci', claims: { ref: 'refs/heads/main' } })]
+  const tokens = Object.fromEntries(
+    Object.entries(roles).map(([name, role]) => [name, createTokenConfig(name, { role })]),
+  )
+  const identities = [createIdentityConfig(origin, { name: 'ci', claims: { ref: 'refs/heads/main' } })]
   return {
-    ...twoTeams({ anonymous: 'public', identities }),
-    defaultOrigin: HOST,
+    ...twoTeamsConfig({ anonymous: 'public', identities }),
+    defaultOrigin: SHARED_REGISTRY_HOST,
     admin: { listen: { port: 0 }, tokens },
     ...more,
   }
@@ -37,26 +46,26 @@ const job = (repository: string) => ({ headers: { authorization: `Bearer ${issue
 const readState = (name: string) => readFile(join(mirror.dataDir, 'state/journals', `${name}.ndjson`), 'utf8')
 const lastAudit = async () => JSON.parse((await readState('audit')).trim().split('\n').at(-1) ?? '')
 const usage = async (query: string) =>
-  (await askAdmin(mirror, `/usage?${query}`)).json.items
+  (await requestAdmin(mirror, `/usage?${query}`)).json.items
     .map(({ item, caller, project }: Record<string, string>) => `${item?.split(' ')[1]} ${project ?? caller}`)
     .sort()
 
 beforeAll(async () => {
   origin = opened.use(await startOrigin())
   issuer.publishAt(origin)
-  const key = await createOriginKey({ userId: MARKUP })
+  const key = await createOriginSigningKey({ userId: XSS_PAYLOAD })
   for (const version of ['4.1.0', '5.0.0', '6.0.0'])
     await origin.publish({ provider: 'acme/widget', version, key, platforms: [LINUX] })
   await origin.publish({ provider: 'acme/forged', version: '1.0.0', key, listedKeys: [origin.key], platforms: [LINUX] })
-  publishFiles(origin, 'acme/net/aws', '1.0.0', { 'main.tf': '# net' })
+  publishModuleFiles(origin, 'acme/net/aws', '1.0.0', { 'main.tf': '# net' })
   mirror = opened.use(await startMirror({ origin, config: configWith(), now: clock.now }))
-  await mirror.archive('acme/widget', '4.1.0', LINUX, as('red'))
+  await mirror.archive('acme/widget', '4.1.0', LINUX, withTestToken('red'))
   await mirror.archive('acme/widget', '5.0.0', LINUX)
-  await fetchModule(mirror, 'acme/net/aws', '1.0.0')
-  for (const project of ['acme/shop', MARKUP]) await mirror.version('acme/widget', '4.1.0', job(project))
-  await mirror.version('acme/forged', '1.0.0', job(MARKUP))
-  await mirror.index('red/widget', as('blue'))
-  writer = await signIn(mirror, tokenOf('oncall'))
+  await fetchModuleFiles(mirror, 'acme/net/aws', '1.0.0')
+  for (const project of ['acme/shop', XSS_PAYLOAD]) await mirror.version('acme/widget', '4.1.0', job(project))
+  await mirror.version('acme/forged', '1.0.0', job(XSS_PAYLOAD))
+  await mirror.index('red/widget', withTestToken('blue'))
+  writer = await signInToConsole(mirror, getTestToken('oncall'))
 }, 120_000)
 afterAll(() => opened.disposeAsync())
 
@@ -71,8 +80,8 @@ describe('console sessions', () => {
     'item?q=acme/widget',
     'purge?q=acme/widget',
   ])('the page "%s" shows the sign-in form without a session', async (page) => {
-    const { status, text } = await askAdmin(mirror, `//console/${page}`, { token: null })
-    expect([status, mainText(text)]).toEqual([401, expect.stringMatching(/^ Sign in to the console/)])
+    const { status, text } = await requestAdmin(mirror, `//console/${page}`, { token: null })
+    expect([status, extractMainText(text)]).toEqual([401, expect.stringMatching(/^ Sign in to the console/)])
   })
 
   test.each([
@@ -81,7 +90,7 @@ describe('console sessions', () => {
     ['sign-in/', '../sign-in'],
   ])('"%s" redirects to the path without the trailing slash, with or without a session', async (page, location) => {
     for (const headers of [{}, { cookie: writer.cookie }]) {
-      const response = await askAdmin(mirror, `//console/${page}`, { token: null, headers })
+      const response = await requestAdmin(mirror, `//console/${page}`, { token: null, headers })
       expect([response.status, response.headers.location]).toEqual([308, location])
     }
   })
@@ -90,7 +99,7 @@ describe('console sessions', () => {
     ['scraper', 403],
     ['red', 401],
   ])('the token %s cannot sign in to the console', async (name, expected) => {
-    const { status, headers } = await postForm(mirror, 'sign-in', { token: tokenOf(name) })
+    const { status, headers } = await postConsoleForm(mirror, 'sign-in', { token: getTestToken(name) })
     expect([status, headers['set-cookie']]).toEqual([expected, undefined])
   })
 
@@ -99,7 +108,7 @@ describe('console sessions', () => {
     ['//elsewhere.example', './'],
     ['https://elsewhere.example', './'],
   ])('signing in with next=%s redirects to %s', async (next, location) => {
-    const { headers } = await postForm(mirror, 'sign-in', { token: tokenOf('oncall'), next })
+    const { headers } = await postConsoleForm(mirror, 'sign-in', { token: getTestToken('oncall'), next })
     expect([headers.location, headers['set-cookie']?.[0]]).toEqual([
       location,
       expect.stringContaining('HttpOnly; SameSite=Lax'),
@@ -107,13 +116,13 @@ describe('console sessions', () => {
   })
 
   test('signing in after a POST without a session leads to the overview', async () => {
-    const { status, text } = await postForm(mirror, 'cancel', { id: 'x' })
+    const { status, text } = await postConsoleForm(mirror, 'cancel', { id: 'x' })
     expect([status, text]).toEqual([401, expect.stringContaining('name="next" value=""')])
   })
 
   test('a console session grants no access to the admin API or the metrics', async () => {
     for (const path of ['/stats', '//metrics', '//console/../metrics'])
-      expect((await askAdmin(mirror, path, { token: null, headers: { cookie: writer.cookie } })).status).toBe(401)
+      expect((await requestAdmin(mirror, path, { token: null, headers: { cookie: writer.cookie } })).status).toBe(401)
   })
 
   test.each([
@@ -124,11 +133,11 @@ describe('console sessions', () => {
   ])('CSRF protection rejects a form with the fields %j and the headers %j', async (fields, headers) => {
     expect((await writer.post('purge', { q: 'acme/widget', ...fields }, headers)).status).toBe(400)
     expect(await lastAudit()).toMatchObject({ who: 'oncall', action: 'purge', result: 'refused' })
-    expect((await askAdmin(mirror, '/packages')).json.items).toHaveLength(2)
+    expect((await requestAdmin(mirror, '/packages')).json.items).toHaveLength(2)
   })
 
   test('a read-only operator sees no actions, and cannot submit any', async () => {
-    const reader = await signIn(mirror, tokenOf('auditor'))
+    const reader = await signInToConsole(mirror, getTestToken('auditor'))
     for (const page of ['jobs', 'item?q=acme/widget']) {
       const { html, text } = await reader.open(page)
       expect(html.match(/method="post" action="[^"]*"/g)).toEqual(['method="post" action="sign-out"'])
@@ -139,7 +148,10 @@ describe('console sessions', () => {
   })
 
   test('a session ends when its token is removed, or when the operator signs out', async () => {
-    const [reader, other] = [await signIn(mirror, tokenOf('auditor')), await signIn(mirror, tokenOf('oncall'))]
+    const [reader, other] = [
+      await signInToConsole(mirror, getTestToken('auditor')),
+      await signInToConsole(mirror, getTestToken('oncall')),
+    ]
     await mirror.reload(configWith({}, { oncall: 'write' }))
     await other.post('sign-out', {})
     expect([(await reader.open('')).status, (await other.open('')).status, (await writer.open('')).status]).toEqual([
@@ -161,10 +173,10 @@ describe('the overview page', () => {
     'usage',
     'item?q=acme/widget+4.1.0',
     'item?q=acme/forged+1.0.0',
-    `items?q=${encodeURIComponent(MARKUP)}`,
-    `usage?version=${encodeURIComponent(MARKUP)}`,
-    `search?q=${encodeURIComponent(MARKUP)}`,
-    `caller?name=${encodeURIComponent(MARKUP)}`,
+    `items?q=${encodeURIComponent(XSS_PAYLOAD)}`,
+    `usage?version=${encodeURIComponent(XSS_PAYLOAD)}`,
+    `search?q=${encodeURIComponent(XSS_PAYLOAD)}`,
+    `caller?name=${encodeURIComponent(XSS_PAYLOAD)}`,
   ])('escapes injected HTML on the console page "%s"', async (page) => {
     const { html } = await writer.open(page)
     expect(html).toContain('&lt;img src=x')
@@ -201,7 +213,7 @@ describe('console search', () => {
     expect(origin.requests).toHaveLength(before)
   })
 
-  test.each(['acme/widget 9.9.9', 'acme/net/aws', `${HOST}/acme/unknown`])(
+  test.each(['acme/widget 9.9.9', 'acme/net/aws', `${SHARED_REGISTRY_HOST}/acme/unknown`])(
     'searching for %s opens its item page directly',
     async (q) => {
       expect((await search(q)).text).toContain('Is it allowed here?')
@@ -232,23 +244,26 @@ describe('console search', () => {
 
 describe('usage tracking', () => {
   test('distinguishes callers by token, IP address and OIDC project', async () => {
-    const onFour = [`4.1.0 ${MARKUP}`, '4.1.0 acme/shop', '4.1.0 red']
+    const onFour = [`4.1.0 ${XSS_PAYLOAD}`, '4.1.0 acme/shop', '4.1.0 red']
     expect(await usage('address=acme/widget&version=4.x')).toEqual(onFour)
     expect(await usage('address=widget&version=%3C+5')).toEqual(onFour)
     expect(await usage('caller=127.0')).toEqual(['1.0.0 127.0.0.1', '5.0.0 127.0.0.1'])
     expect(await usage('address=acme/forged')).toEqual([])
-    expect(await operate(mirror, 'usage', 'acme/widget', '4.1.0', '--caller', 'shop')).toMatch(
+    expect(await runOperatorCommand(mirror, 'usage', 'acme/widget', '4.1.0', '--caller', 'shop')).toMatch(
       /LAST FETCHED BY.*\n.*4\.1\.0 +ci +acme\/shop/,
     )
   })
 
   test('counts a download metadata request as a fetch, and saves it before the periodic save', async () => {
-    await mirror.request(`/v1/providers/${HOST}/acme/widget/5.0.0/download/linux/amd64`, as('red'))
+    await mirror.request(
+      `/v1/providers/${SHARED_REGISTRY_HOST}/acme/widget/5.0.0/download/linux/amd64`,
+      withTestToken('red'),
+    )
     await expect.poll(() => readState('activity'), { timeout: 20_000 }).toContain('acme/widget 5.0.0","caller":"red"')
   })
 
   test('reports how far back the usage history reaches', async () => {
-    const { coverage } = JSON.parse(await operate(mirror, 'usage', 'unused', '--json'))
+    const { coverage } = JSON.parse(await runOperatorCommand(mirror, 'usage', 'unused', '--json'))
     expect(coverage).toMatchObject({ since: expect.any(String), droppedUntil: null })
     expect((await writer.open('usage?address=unused')).text).toMatch(/reaches back to .*; no entry was dropped/)
   })
@@ -259,7 +274,7 @@ describe('usage tracking', () => {
     await usage('')
     clock.advance(60_000)
     await mirror.version('acme/widget', '5.0.0', options)
-    const [{ firstFetchedAt, lastFetchedAt }] = (await askAdmin(mirror, '/usage?caller=nightly')).json.items
+    const [{ firstFetchedAt, lastFetchedAt }] = (await requestAdmin(mirror, '/usage?caller=nightly')).json.items
     expect(Date.parse(lastFetchedAt) - Date.parse(firstFetchedAt)).toBeGreaterThanOrEqual(60_000)
   })
 })
@@ -269,17 +284,17 @@ describe('console actions', () => {
     await writer.post('pin', { q: 'acme/widget 5.0.0', set: 'keep' })
     await writer.post('pin', { q: 'acme/net/aws', set: 'keep' })
     expect((await writer.open('purge?q=acme/widget')).text).toMatch(/Deletes 1 archive .* Keeps 1 pinned archive/)
-    expect(mainText((await writer.post('purge', { q: 'acme/widget' })).text)).toMatch(
+    expect(extractMainText((await writer.post('purge', { q: 'acme/widget' })).text)).toMatch(
       /Deleted 1 archive .* Kept 1 pinned/,
     )
     expect(await lastAudit()).toMatchObject({
       who: 'oncall',
       action: 'purge',
-      target: `${HOST}/acme/widget`,
+      target: `${SHARED_REGISTRY_HOST}/acme/widget`,
       result: 'done',
     })
     await writer.post('unpin', { q: 'acme/net/aws' })
-    expect((await askAdmin(mirror, '/pins/keep')).json.items).toEqual([`${HOST}/acme/widget 5.0.0`])
+    expect((await requestAdmin(mirror, '/pins/keep')).json.items).toEqual([`${SHARED_REGISTRY_HOST}/acme/widget 5.0.0`])
   })
 
   test.each(['acme/widget', 'acme/widget 5.0.0', 'acme/net/aws 1.0.0'])(
@@ -300,11 +315,11 @@ describe('console actions', () => {
 
   test.each([
     ['acme/widget 6.0.0\r\n# a comment\r\n', 'Fetch 1 item?'],
-    [`provider "${HOST}/acme/widget" {\r\n  version = "6.0.0"\r\n}`, 'Fetch 1 item?'],
+    [`provider "${SHARED_REGISTRY_HOST}/acme/widget" {\r\n  version = "6.0.0"\r\n}`, 'Fetch 1 item?'],
     ['acme/forged', 'cannot be fetched'],
     ['widget', 'REQUEST_INVALID'],
   ])('the warm preview for %j shows "%s"', async (text, expected) => {
-    expect(mainText((await writer.post('warm-preview', { text, platform: LINUX })).text)).toContain(expected)
+    expect(extractMainText((await writer.post('warm-preview', { text, platform: LINUX })).text)).toContain(expected)
   })
 
   test.each([
@@ -334,10 +349,10 @@ describe('console actions', () => {
 
 describe('the activity history', () => {
   test('the activity history survives a restart', async () => {
-    await mirror.archive('acme/widget', '4.1.0', LINUX, as('blue'))
+    await mirror.archive('acme/widget', '4.1.0', LINUX, withTestToken('blue'))
     await mirror.restart()
     expect(await usage('caller=blue')).toEqual(['4.1.0 blue'])
-    expect((await (await signIn(mirror, tokenOf('oncall'))).open('')).text).toMatch(
+    expect((await (await signInToConsole(mirror, getTestToken('oncall'))).open('')).text).toMatch(
       /SIGNATURE_INVALID.*\d+% of requests served from the cache in 30 days/,
     )
   })
@@ -345,25 +360,32 @@ describe('the activity history', () => {
   test('reports the history as incomplete after a journal line that is not JSON', async () => {
     await appendFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), '#{"fetches":[]}\n')
     await mirror.restart()
-    expect((await askAdmin(mirror, '/usage')).json.coverage.droppedUntil).not.toBeNull()
+    expect((await requestAdmin(mirror, '/usage')).json.coverage.droppedUntil).not.toBeNull()
   })
 
   test('skips and logs damaged history lines, and keeps the others', async () => {
-    const entry = { item: `${HOST}/acme/widget 4.1.0`, caller: 'x', project: '', firstAt: 1, lastAt: 1e16, count: 1 }
+    const entry = {
+      item: `${SHARED_REGISTRY_HOST}/acme/widget 4.1.0`,
+      caller: 'x',
+      project: '',
+      firstAt: 1,
+      lastAt: 1e16,
+      count: 1,
+    }
     const record = { hours: [], fetches: [entry], rejections: [{ ...entry, code: 'X', message: '', requestId: '' }] }
     await appendFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), `${JSON.stringify(record)}\n\0\n{"ho`)
     await mirror.restart()
     expect(await usage('')).toContain('4.1.0 blue')
-    expect((await (await signIn(mirror, tokenOf('oncall'))).open('')).status).toBe(200)
+    expect((await (await signInToConsole(mirror, getTestToken('oncall'))).open('')).status).toBe(200)
     expect(mirror.logText).toContain('skipped damaged lines in the history')
   })
 
   test('turning off history.callers removes all recorded callers', async () => {
     await mirror.reload(configWith({ history: { callers: false } }))
     await mirror.restart()
-    await mirror.archive('acme/widget', '4.1.0', LINUX, as('red'))
-    await mirror.index('red/widget', as('blue'))
-    expect((await askAdmin(mirror, '/usage')).json).toEqual({ items: [], next: null, recording: false })
+    await mirror.archive('acme/widget', '4.1.0', LINUX, withTestToken('red'))
+    await mirror.index('red/widget', withTestToken('blue'))
+    expect((await requestAdmin(mirror, '/usage')).json).toEqual({ items: [], next: null, recording: false })
     expect(await readState('activity')).not.toMatch(/"caller":"[^"]|acme\/shop|job-17/)
   })
 })

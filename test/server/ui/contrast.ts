@@ -1,17 +1,17 @@
 import type { Page } from 'playwright-core'
 
 /** A visible text that is hard to read. */
-export interface LowContrast {
+export interface LowContrastText {
   readonly text: string
   readonly ratio: number
 }
 
 /** Returns the visible texts whose contrast is below `minRatio` (WCAG 2, 1.4.3), and the total number of texts. */
-export async function findLowContrast(
+export async function findLowContrastText(
   page: Page,
   minRatio: number,
-): Promise<{ readonly texts: number; readonly low: readonly LowContrast[] }> {
-  const measured = await page.evaluate<LowContrast[]>(MEASURE)
+): Promise<{ readonly texts: number; readonly low: readonly LowContrastText[] }> {
+  const measured = await page.evaluate<LowContrastText[]>(MEASURE)
   return { texts: measured.length, low: measured.filter(({ ratio }) => ratio < minRatio) }
 }
 

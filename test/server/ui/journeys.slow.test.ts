@@ -3,20 +3,20 @@ import { join } from 'node:path'
 import axe from 'axe-core'
 import type { Browser, BrowserContextOptions } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { causeTrouble, openShowcase, type Showcase } from '../../../demo/showcase.ts'
-import { askAdmin } from '../../fixtures/admin-client.ts'
+import { type ShowcaseMirror, simulateIncidents, startShowcaseMirror } from '../../../demo/showcase.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { createWorkspace, networkMirrorConfig, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { chromiumAvailable, launchBrowser, openPage } from './browser.ts'
-import { signIn } from './console-client.ts'
+import { findChromium, launchBrowser, openBrowserPage } from './browser.ts'
+import { signInToConsole } from './console-client.ts'
 
-describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real browser', { timeout: 240_000 }, () => {
-  let showcase: Showcase
+describe.skipIf(findChromium() === undefined)('user journeys in a real browser', { timeout: 240_000 }, () => {
+  let showcase: ShowcaseMirror
   let browser: Browser
 
   beforeAll(async () => {
-    ;[showcase, browser] = await Promise.all([openShowcase('small'), launchBrowser()])
-    await causeTrouble(showcase)
+    ;[showcase, browser] = await Promise.all([startShowcaseMirror('small'), launchBrowser()])
+    await simulateIncidents(showcase)
     // Keeps the provider in the catalog after its other version is purged.
     await showcase.mirror.archive('hashicorp/aws', '6.21.0', 'linux_amd64')
   }, 240_000)
@@ -26,7 +26,7 @@ describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real brow
   })
 
   async function openConsole(path: string, options?: BrowserContextOptions) {
-    const opened = await openPage(browser, `${showcase.mirror.adminUrl}${path}`, options)
+    const opened = await openBrowserPage(browser, `${showcase.mirror.adminUrl}${path}`, options)
     await opened.page.getByLabel('Admin token').fill(showcase.tokens.write)
     await opened.page.keyboard.press('Enter')
     await opened.page.getByText('Signed in as').waitFor()
@@ -35,7 +35,9 @@ describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real brow
 
   test.runIf(terraformAvailable())('a user finds a provider, copies its snippet, and installs it', async () => {
     const { mirror } = showcase
-    await using opened = await openPage(browser, mirror.baseUrl, { permissions: ['clipboard-read', 'clipboard-write'] })
+    await using opened = await openBrowserPage(browser, mirror.baseUrl, {
+      permissions: ['clipboard-read', 'clipboard-write'],
+    })
     const { page, problems } = opened
     await page.getByRole('searchbox').fill('random')
     await page.keyboard.press('Enter')
@@ -56,7 +58,7 @@ describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real brow
 
   test('a user on a phone finds a setting in the manual, and reads it without scrolling sideways', async () => {
     const phone = { javaScriptEnabled: false, viewport: { width: 320, height: 700 } }
-    await using opened = await openPage(browser, `${showcase.mirror.url}README.md`, phone)
+    await using opened = await openBrowserPage(browser, `${showcase.mirror.url}README.md`, phone)
     const { page } = opened
     await page.getByRole('searchbox').fill('dataDir')
     await page.keyboard.press('Enter')
@@ -95,7 +97,7 @@ describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real brow
   })
 
   test('an operator purges a version after confirming it, without JavaScript', async () => {
-    const cached = async () => (await askAdmin(showcase.mirror, '/packages?version=5.100.0')).json.items.length
+    const cached = async () => (await requestAdmin(showcase.mirror, '/packages?version=5.100.0')).json.items.length
     await using opened = await openConsole('console/item?q=hashicorp/aws+5.100.0', { javaScriptEnabled: false })
     const { page } = opened
     await page.getByRole('link', { name: 'Purge' }).click()
@@ -109,7 +111,7 @@ describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real brow
   test('the demo fills every list of the console', async () => {
     const kinds = ['provider', 'module', 'program', ...(hasPrograms('git') ? ['repository'] : [])]
     const lists = ['usage', 'wanted', 'jobs', 'pins', 'identities', 'tokens', 'audit']
-    const { open } = await signIn(showcase.mirror, showcase.tokens.read)
+    const { open } = await signInToConsole(showcase.mirror, showcase.tokens.read)
     for (const path of [...lists, ...kinds.map((kind) => `items?kind=${kind}`)])
       expect((await open(path)).html, path).toContain('<th scope="row"')
   })
@@ -150,7 +152,7 @@ describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real brow
     'every kind of page fits the viewport and passes axe: $colorScheme, $viewport.width pixels',
     async (setting) => {
       const { url, adminUrl } = showcase.mirror
-      const [{ id }] = (await askAdmin(showcase.mirror, '/jobs')).json.items
+      const [{ id }] = (await requestAdmin(showcase.mirror, '/jobs')).json.items
       const catalog = [
         'providers',
         'providers/registry.terraform.io/hashicorp/aws',

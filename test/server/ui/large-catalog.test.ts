@@ -3,8 +3,8 @@ import {
   Catalog,
   type CatalogPage,
   type CatalogParts,
-  OPERATOR,
-  type Viewer,
+  type CatalogViewer,
+  OPERATOR_CATALOG_VIEWER,
 } from '../../../src/server/operations/catalog/catalog.ts'
 
 /** 100,000 packages of 5,000 providers. Many were last used at the same time. */
@@ -25,7 +25,13 @@ function createLargeCatalog(now = Date.now): Catalog {
 
 const catalog = createLargeCatalog()
 const list = async (q: string, cursor = '') =>
-  (await catalog.list(OPERATOR, { kind: 'provider', order: 'used', origin: '', q, cursor })) as CatalogPage
+  (await catalog.list(OPERATOR_CATALOG_VIEWER, {
+    kind: 'provider',
+    order: 'used',
+    origin: '',
+    q,
+    cursor,
+  })) as CatalogPage
 
 test('paging forward through the catalog lists every provider once, and Previous goes back', async () => {
   const pages = [await list('p12')]
@@ -50,9 +56,9 @@ test('the catalog caches policy results per address until a version reaches its 
     return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
   }
   const viewer = {
-    ...OPERATOR,
+    ...OPERATOR_CATALOG_VIEWER,
     filter: { isEnforced: true, allowsAddress: () => true, evaluateVersions },
-  } as unknown as Viewer
+  } as unknown as CatalogViewer
   const timed = createLargeCatalog(() => now)
   const rows = async () =>
     ((await timed.list(viewer, { kind: 'provider', order: 'used', origin: '', q: 'p12', cursor: '' })) as CatalogPage)

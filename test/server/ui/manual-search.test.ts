@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
-import { Manual } from '../../../src/server/http/routes/manual.ts'
+import { InstalledManual } from '../../../src/server/http/routes/manual.ts'
 import { searchManual } from '../../../src/server/ui/manual-search.ts'
 
-const manual = await Manual.open(new URL('../../../', import.meta.url))
+const manual = await InstalledManual.open(new URL('../../../', import.meta.url))
 
 test.each([
   ['minimum release age', /^Minimum (?:release )?age/],
@@ -45,7 +45,7 @@ test('concurrent manual searches yield to the event loop', async () => {
 })
 
 test('pages that were missing at the first search are found once they are back', async () => {
-  const upgraded = await Manual.open(new URL('../../../', import.meta.url))
+  const upgraded = await InstalledManual.open(new URL('../../../', import.meta.url))
   const read = vi.spyOn(upgraded, 'read').mockResolvedValue(undefined)
   expect(await searchManual(upgraded, 'mirror')).toEqual([])
   read.mockRestore()

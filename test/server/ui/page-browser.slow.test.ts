@@ -2,11 +2,11 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { identityEntry } from '../access/issuer.ts'
-import { RED_HOST, tokenOf, twoTeams } from '../access/two-teams.ts'
-import { chromiumAvailable, launchBrowser, openPage } from './browser.ts'
-import { findLowContrast } from './contrast.ts'
-import { codeBlocksIn } from './page-text.ts'
+import { createIdentityConfig } from '../access/issuer.ts'
+import { getTestToken, RED_TEAM_REGISTRY_HOST, twoTeamsConfig } from '../access/two-teams.ts'
+import { findChromium, launchBrowser, openBrowserPage } from './browser.ts'
+import { findLowContrastText } from './contrast.ts'
+import { extractCodeBlocks } from './page-text.ts'
 
 const PHONE = { width: 360, height: 740 }
 const DESKTOP = { width: 1280, height: 800 }
@@ -14,7 +14,7 @@ const SETTINGS = (['light', 'dark'] as const).flatMap((colorScheme) =>
   [PHONE, DESKTOP].map((viewport) => ({ colorScheme, viewport })),
 )
 
-describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real browser', () => {
+describe.skipIf(findChromium() === undefined)('the setup page in a real browser', () => {
   let origin: TestOrigin
   let mirror: TestMirror
   let browser: Browser
@@ -33,12 +33,12 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   test.each(SETTINGS)(
     'loads without errors, low contrast or overflow: $colorScheme, $viewport.width pixels',
     async (setting) => {
-      await using opened = await openPage(browser, mirror.url, setting)
+      await using opened = await openBrowserPage(browser, mirror.url, setting)
       const { page, problems } = opened
       const shown: string[] = []
       for (const radio of await page.getByRole('radio').all()) {
         await radio.check()
-        const { texts, low } = await findLowContrast(page, 4.5)
+        const { texts, low } = await findLowContrastText(page, 4.5)
         expect(low).toEqual([])
         expect(texts).toBeGreaterThan(60)
         expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(setting.viewport.width)
@@ -52,30 +52,30 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   )
 
   test.each(['refuse', 'public'])('the password dialog signs a visitor in (anonymous: %s)', async (anonymous) => {
-    const config = twoTeams({ anonymous, identities: [identityEntry(origin)] })
+    const config = twoTeamsConfig({ anonymous, identities: [createIdentityConfig(origin)] })
     await using guarded = await startMirror({ origin, config })
     // The browser sends these instead of showing its dialog, but only for a challenge that it understands.
-    const httpCredentials = { username: 'anybody', password: tokenOf('red') }
-    await using opened = await openPage(browser, guarded.url, { httpCredentials, viewport: PHONE })
+    const httpCredentials = { username: 'anybody', password: getTestToken('red') }
+    await using opened = await openBrowserPage(browser, guarded.url, { httpCredentials, viewport: PHONE })
     const { page, problems } = opened
     if (anonymous === 'public') {
-      expect(await page.content()).not.toContain(RED_HOST)
+      expect(await page.content()).not.toContain(RED_TEAM_REGISTRY_HOST)
       await page.getByRole('link', { name: 'Sign in' }).click()
     }
     await page.getByText('Signed in as red').waitFor()
     for (const name of ['others directly', 'GitLab CI', 'Its own JWT']) await page.getByRole('radio', { name }).check()
     const jobs = await page.locator('[data-job]:visible').allInnerTexts()
-    expect(jobs).toEqual([expect.stringMatching(new RegExp(`id_tokens.*${RED_HOST}`, 's'))])
+    expect(jobs).toEqual([expect.stringMatching(new RegExp(`id_tokens.*${RED_TEAM_REGISTRY_HOST}`, 's'))])
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.width)
     expect(problems).toEqual([])
   })
 
   test('every copy button copies its code block exactly, and shows a confirmation', async () => {
     const permissions = ['clipboard-read', 'clipboard-write']
-    await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP, permissions })
+    await using opened = await openBrowserPage(browser, mirror.url, { viewport: DESKTOP, permissions })
     const { page, problems } = opened
     await page.evaluate(LISTEN)
-    const expected = codeBlocksIn(await page.content()).map(({ code }) => code)
+    const expected = extractCodeBlocks(await page.content()).map(({ code }) => code)
     const copied = new Set<string>()
     for (const radio of await page.getByRole('radio').all()) {
       await radio.check()
@@ -97,7 +97,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   })
 
   test('the copy button falls back to selecting the text if the clipboard API fails', async () => {
-    await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP })
+    await using opened = await openBrowserPage(browser, mirror.url, { viewport: DESKTOP })
     const { page } = opened
     await page.evaluate('navigator.clipboard.writeText = () => Promise.reject(new Error("closed"))')
     await page.evaluate(LISTEN)
@@ -109,7 +109,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   })
 
   test('without JavaScript, the copy buttons are hidden and the radio buttons still work', async () => {
-    await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP, javaScriptEnabled: false })
+    await using opened = await openBrowserPage(browser, mirror.url, { viewport: DESKTOP, javaScriptEnabled: false })
     const { page } = opened
     expect(await page.getByRole('button').count()).toBe(0)
     const code = page.locator('[data-form] figure.code:visible').first()
@@ -123,7 +123,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   })
 
   test('the keyboard reaches every control in page order, with visible focus', async () => {
-    await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP })
+    await using opened = await openBrowserPage(browser, mirror.url, { viewport: DESKTOP })
     const { page } = opened
     const controls = await page.evaluate<string[]>(CONTROLS)
     const reached: string[] = []
@@ -145,7 +145,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   }
 
   test('the setup page has landmarks and unique labels for screen readers', async () => {
-    await using opened = await openPage(browser, mirror.url, { viewport: PHONE })
+    await using opened = await openBrowserPage(browser, mirror.url, { viewport: PHONE })
     const { page } = opened
     for (const name of ['Start with providers', 'Trust its certificate', 'In CI', 'Served registries']) {
       expect(await page.getByRole('region', { name }).getByRole('heading', { name }).count(), name).toBe(1)
@@ -165,14 +165,14 @@ describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real bro
   })
 
   test('has no transitions or smooth scrolling if the user prefers reduced motion', async () => {
-    await using opened = await openPage(browser, mirror.url, { reducedMotion: 'reduce' })
+    await using opened = await openBrowserPage(browser, mirror.url, { reducedMotion: 'reduce' })
     const moving = `[...document.querySelectorAll('*')].filter((each) => /[1-9]/.test(getComputedStyle(each).transitionDuration)).length`
     expect(await opened.page.evaluate(moving)).toBe(0)
     expect(await opened.page.evaluate(`getComputedStyle(document.documentElement).scrollBehavior`)).toBe('auto')
   })
 
   test('a wrong path shows the correct base URL, and configurations that use it', async () => {
-    await using opened = await openPage(browser, `${mirror.baseUrl}secret-token/x`, { viewport: PHONE })
+    await using opened = await openBrowserPage(browser, `${mirror.baseUrl}secret-token/x`, { viewport: PHONE })
     const { page, problems } = opened
     expect(await page.getByRole('alert').textContent()).toContain(mirror.baseUrl)
     expect(await page.content()).not.toContain('secret-token')

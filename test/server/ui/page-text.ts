@@ -4,7 +4,7 @@ function readable(text: string): string {
   return text.replaceAll(/<[^>]*>/g, '').replaceAll(/&(lt|gt|quot|#39|amp);/g, (_all, name) => entities[name] ?? '')
 }
 
-export interface ShownCode {
+export interface RenderedCodeBlock {
   readonly caption: string
   /** The attributes of the enclosing element, which name the radio options that show the block. */
   readonly part: string
@@ -13,7 +13,7 @@ export interface ShownCode {
 }
 
 /** Returns a page's code blocks in order. */
-export function codeBlocksIn(html: string): ShownCode[] {
+export function extractCodeBlocks(html: string): RenderedCodeBlock[] {
   const pattern =
     /(?:<div ([^>]*)>)?<figure class="code">\s*<figcaption><span>(.*?)<\/span>.*?<pre><code>(.*?)<\/code><\/pre>/gs
   return [...html.matchAll(pattern)].map(([, part = '', caption = '', code = '']) => ({

@@ -1,10 +1,14 @@
 import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
-import { createPage, type PageSubject, type PageVisit } from '../../../src/server/ui/page.ts'
-import { formatSize } from '../../../src/server/ui/state-line.ts'
+import {
+  createSetupPageRenderer,
+  type SetupPageMirrorInfo,
+  type SetupPageRequest,
+} from '../../../src/server/ui/page.ts'
+import { formatSizeForPage } from '../../../src/server/ui/state-line.ts'
 import { formatClientConfiguration } from '../../../src/terraform/protocol/client-configuration.ts'
-import { AUTHORITY_PEM } from './authority-pem.ts'
-import { codeBlocksIn } from './page-text.ts'
+import { SAMPLE_CA_PEM } from './authority-pem.ts'
+import { extractCodeBlocks } from './page-text.ts'
 
 const baseUrl = new URL('https://mirror.example.com:8443/')
 const origins = [
@@ -12,13 +16,13 @@ const origins = [
   { host: 'registry.opentofu.org', signatures: 'whenListed' },
 ] as const
 
-function render(subject: Partial<PageSubject> = {}, request: Partial<PageVisit> = {}) {
-  const page = createPage({
+function render(subject: Partial<SetupPageMirrorInfo> = {}, request: Partial<SetupPageRequest> = {}) {
+  const page = createSetupPageRenderer({
     version: '1.2.3',
     mode: 'online',
     origins,
     usage: () => ({ packages: 12, bytes: 3_400_000_000 }),
-    caPem: () => AUTHORITY_PEM,
+    caPem: () => SAMPLE_CA_PEM,
     manual: [{ name: 'limits.md', title: 'Limits' }],
     ...subject,
   })
@@ -50,7 +54,7 @@ describe('the setup page of a mirror with auth', () => {
 
 describe('the content of the setup page', () => {
   it('shows the exact configuration for each client and variant, with the base URL', () => {
-    const blocks = codeBlocksIn(render().html)
+    const blocks = extractCodeBlocks(render().html)
     for (const client of ['terraform', 'tofu'] as const) {
       for (const [form, door, direct] of [
         ['mirror', 'mirror', false],
@@ -66,7 +70,7 @@ describe('the content of the setup page', () => {
   })
 
   it.each(['terraform', 'tofu'] as const)('offers %s the network mirror, then exec, and host blocks last', (client) => {
-    const blocks = codeBlocksIn(render().html).filter(({ part }) => part?.includes(`"${client}"`))
+    const blocks = extractCodeBlocks(render().html).filter(({ part }) => part?.includes(`"${client}"`))
     const hosts = origins.map(({ host }) => host)
     expect(blocks.map(({ code }) => code).join()).toMatch(/network_mirror.*terramirror exec.*modules\.v1/s)
     expect(blocks.at(-1)?.code).toBe(
@@ -198,6 +202,6 @@ describe('formatSizeForPage', () => {
     [12_345_678_901_234, '12 TB'],
     [5e15, '5000 TB'],
   ])('formats %d bytes as %s', (bytes, text) => {
-    expect(formatSize(bytes)).toBe(text)
+    expect(formatSizeForPage(bytes)).toBe(text)
   })
 })

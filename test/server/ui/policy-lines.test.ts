@@ -2,29 +2,29 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
-import { publishFiles } from '../../fixtures/origin/sample-modules.ts'
-import { type ReleaseSite, SITES, startReleaseSite } from '../../fixtures/release-site.ts'
-import { as, tokenEntry, tokenOf } from '../access/two-teams.ts'
-import { signIn } from './console-client.ts'
-import { codeBlocksIn } from './page-text.ts'
+import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
+import { RELEASE_SITE_PATHS, startReleaseSite, type TestReleaseSite } from '../../fixtures/release-site.ts'
+import { createTokenConfig, getTestToken, withTestToken } from '../access/two-teams.ts'
+import { signInToConsole } from './console-client.ts'
+import { extractCodeBlocks } from './page-text.ts'
 
 const [TERRAFORM, OPENTOFU, PRIVATE] = ['registry.terraform.io', 'registry.opentofu.org', 'tf.vendor.example']
 const HOSTS = [TERRAFORM, OPENTOFU, PRIVATE]
 const WIDGET = `${TERRAFORM}/acme/widget`
 const opened = new AsyncDisposableStack()
-let mirror: LocalMirror
-let site: ReleaseSite
-let reader: Awaited<ReturnType<typeof signIn>>
+let mirror: InProcessTestMirror
+let site: TestReleaseSite
+let reader: Awaited<ReturnType<typeof signInToConsole>>
 
 const configWith = (more: object = {}) => ({
   strictAccess: true,
   programs: site.programs,
-  auth: { tokens: { team: tokenEntry('team', { policy: 'team' }) } },
+  auth: { tokens: { team: createTokenConfig('team', { policy: 'team' }) } },
   policies: { team: { providers: {}, modules: {}, programs: {} } },
-  admin: { tokens: { auditor: tokenEntry('auditor', { role: 'read' }) } },
+  admin: { tokens: { auditor: createTokenConfig('auditor', { role: 'read' }) } },
   ...more,
 })
 
@@ -36,17 +36,17 @@ beforeAll(async () => {
     await site.publish('terraform', version, { signedAt })
     for (const host of HOSTS) {
       await origin.publish({ provider: `${host}/acme/widget`, version, signedAt, platforms: ['linux_amd64'] })
-      publishFiles(origin, `${host}/Acme/Net/aws`, version, { 'main.tf': '# net' })
+      publishModuleFiles(origin, `${host}/Acme/Net/aws`, version, { 'main.tf': '# net' })
     }
   }
   mirror = opened.use(await startMirror({ origin, config: configWith() }))
-  reader = await signIn(mirror, tokenOf('auditor'))
+  reader = await signInToConsole(mirror, getTestToken('auditor'))
 }, 120_000)
 afterAll(() => opened.disposeAsync())
 
 /** The versions in a list that a client gets. */
 async function listed(path: string): Promise<string> {
-  const versions = (await mirror.request(path, as('team'))).body.toString().match(/\b\d\.\d\.0\b/g)
+  const versions = (await mirror.request(path, withTestToken('team'))).body.toString().match(/\b\d\.\d\.0\b/g)
   return [...new Set(versions)].sort().join(' ')
 }
 const widgets = () => Promise.all(HOSTS.map((host) => listed(`/providers/${host}/acme/widget/index.json`)))
@@ -55,7 +55,7 @@ const open = (q: string) => reader.open(`item?${new URLSearchParams({ q })}`)
 /** Pastes each block with this purpose into the text of the configuration, where its caption says, and reloads. */
 async function applySuggestedEdits(q: string, purpose: string): Promise<void> {
   let lines = (await readFile(join(mirror.directory, 'config.yaml'), 'utf8')).split('\n')
-  const blocks = codeBlocksIn((await open(q)).html).filter(({ caption }) => caption.includes(purpose))
+  const blocks = extractCodeBlocks((await open(q)).html).filter(({ caption }) => caption.includes(purpose))
   expect(blocks).not.toEqual([])
   for (const { caption, code } of blocks) {
     const keys = [...code.matchAll(/"(.*?)":/g)].map(([, key]) => key)
@@ -65,7 +65,7 @@ async function applySuggestedEdits(q: string, purpose: string): Promise<void> {
     lines.splice(at, 0, code)
   }
   await mirror.reload(parse(lines.join('\n')))
-  const { reload, accessWarnings } = (await askAdmin(mirror, '/stats')).json
+  const { reload, accessWarnings } = (await requestAdmin(mirror, '/stats')).json
   expect([reload.error, accessWarnings]).toEqual([null, undefined])
 }
 
@@ -94,7 +94,7 @@ test('a ban at a private registry leaves the public ones alone', async () => {
 
 test.each([
   [`${TERRAFORM}/Acme/Net/aws`, `/v1/modules/${OPENTOFU}/Acme/Net/aws/versions`],
-  ['releases.hashicorp.com/hashicorp/terraform', SITES.terraform],
+  ['releases.hashicorp.com/hashicorp/terraform', RELEASE_SITE_PATHS.terraform],
 ])('the suggested bans also work for versions of %s', async (address, path) => {
   await mirror.reload(configWith())
   for (const version of ['1.1.0', '2.0.0']) await applySuggestedEdits(`${address} ${version}`, 'ban')
@@ -116,7 +116,7 @@ test.each([
 test('the item page suggests no policy edit that cannot work, and lists the side effects of a ban', async () => {
   await mirror.reload(configWith({ policy: { enforce: false, minimumAge: '3d' } }))
   for (const q of [WIDGET, 'unserved.example/acme/widget 1.0.0', `${TERRAFORM}/acme/net/aws 1.2.3.4`])
-    expect(codeBlocksIn((await open(q)).html), q).toEqual([])
+    expect(extractCodeBlocks((await open(q)).html), q).toEqual([])
   const { text } = await open(`${WIDGET} 2.0.0`)
   expect(text).toMatch(/hides all pre-releases.* no effect while .* enforce: false/)
   expect(text).not.toContain('early')

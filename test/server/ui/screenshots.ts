@@ -1,8 +1,8 @@
 import { fileURLToPath } from 'node:url'
 import type { Browser } from 'playwright-core'
-import { openShowcase } from '../../../demo/showcase.ts'
-import { createPage } from '../../../src/server/ui/page.ts'
-import { AUTHORITY_PEM } from './authority-pem.ts'
+import { startShowcaseMirror } from '../../../demo/showcase.ts'
+import { createSetupPageRenderer } from '../../../src/server/ui/page.ts'
+import { SAMPLE_CA_PEM } from './authority-pem.ts'
 import { launchBrowser } from './browser.ts'
 
 /**
@@ -18,7 +18,7 @@ const PICTURES = [
   { name: 'page-phone', colorScheme: 'light', ...PHONE },
 ] as const
 
-const render = createPage({
+const render = createSetupPageRenderer({
   version: '0.1.0',
   mode: 'online',
   origins: [
@@ -26,7 +26,7 @@ const render = createPage({
     { host: 'registry.opentofu.org', signatures: 'whenListed' },
   ],
   usage: () => ({ packages: 1_284, bytes: 61_700_000_000 }),
-  caPem: () => AUTHORITY_PEM,
+  caPem: () => SAMPLE_CA_PEM,
   manual: [],
 })
 
@@ -40,7 +40,7 @@ async function takePicture(browser: Browser, { name, ...options }: (typeof PICTU
 }
 
 async function takeConsolePicture(browser: Browser): Promise<void> {
-  await using showcase = await openShowcase('full')
+  await using showcase = await startShowcaseMirror('full')
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ignoreHTTPSErrors: true })
   await page.goto(`${showcase.mirror.adminUrl}console/`)
   await page.getByLabel('Admin token').fill(showcase.tokens.write)

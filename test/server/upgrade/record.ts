@@ -2,14 +2,19 @@ import { execFileSync } from 'node:child_process'
 import { mkdir, mkdtempDisposable, readFile, rename, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { GitStage } from '../../fixtures/git-stage.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { GitTestbed } from '../../fixtures/git-stage.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { buildRelease } from '../../upgrade/build-release.ts'
-import { LINUX, publishNet, TestFleet, WIDGET } from '../fleet/fleet-fixture.ts'
-import { S3_ENV, startS3 } from '../fleet/s3-server.ts'
-import { RELEASES, type Recording, readServed, TAGGED_TEXT } from './recording.ts'
+import { LINUX_PLATFORM, publishNetModule, TestFleet, WIDGET_PROVIDER } from '../fleet/fleet-fixture.ts'
+import { startS3Server, TEST_AWS_ENV } from '../fleet/s3-server.ts'
+import {
+  RECORDED_GIT_FILE_CONTENT,
+  RECORDED_RELEASES_DIRECTORY,
+  type RecordedMirrorRelease,
+  snapshotServedContent,
+} from './recording.ts'
 
 /* `npm run record-release -- TAG`: builds that release, lets it fill a data directory and a bucket, and saves both. */
 
@@ -24,19 +29,19 @@ const source = join(scratch.path, 'source')
 const saved = join(scratch.path, 'saved')
 await mkdir(saved)
 
-const variables = Object.entries(S3_ENV).map(([name, value]) => `${name}=${value}`)
+const variables = Object.entries(TEST_AWS_ENV).map(([name, value]) => `${name}=${value}`)
 const program = ['env', ...variables, process.execPath, buildRelease(release, source)] as const
 const settings = await readFile(join(source, 'docs/configuration.md'), 'utf8')
 const hasGit = settings.includes('`git.HOST.include`')
 
-await using stage = await GitStage.open()
-await stage.origin.publish({ provider: WIDGET, version: '1.0.0', platforms: [LINUX] })
-publishNet(stage.origin, '1.0.0')
-await stage.publish('net', { 'main.tf': TAGGED_TEXT })
+await using stage = await GitTestbed.open()
+await stage.origin.publish({ provider: WIDGET_PROVIDER, version: '1.0.0', platforms: [LINUX_PLATFORM] })
+publishNetModule(stage.origin, '1.0.0')
+await stage.publish('net', { 'main.tf': RECORDED_GIT_FILE_CONTENT })
 // Without TLS, so that no private key is saved.
 const options = stage.options({ listen: { port: 0, tls: 'off' }, ...(hasGit ? {} : { git: undefined }) })
 
-const recording: Recording = {
+const recording: RecordedMirrorRelease = {
   hasGit,
   data: await recordDataDirectory(),
   ...(settings.includes('`shared.bucket`') ? { bucket: await recordBucket() } : {}),
@@ -49,20 +54,20 @@ const packing = [
   '--group=0',
   '--sort=name',
 ]
-run('tar', [...packing, '-czf', join(RELEASES, `${release}.tar.gz`), '.'], saved)
-await writeFile(join(RELEASES, `${release}.json`), `${JSON.stringify(recording, null, 2)}\n`)
-run('biome', ['format', '--write', join(RELEASES, `${release}.json`)])
-console.log(`Recorded ${release} in ${RELEASES}. Commit both files.`)
+run('tar', [...packing, '-czf', join(RECORDED_RELEASES_DIRECTORY, `${release}.tar.gz`), '.'], saved)
+await writeFile(join(RECORDED_RELEASES_DIRECTORY, `${release}.json`), `${JSON.stringify(recording, null, 2)}\n`)
+run('biome', ['format', '--write', join(RECORDED_RELEASES_DIRECTORY, `${release}.json`)])
+console.log(`Recorded ${release} in ${RECORDED_RELEASES_DIRECTORY}. Commit both files.`)
 
-async function recordDataDirectory(): Promise<Recording['data']> {
+async function recordDataDirectory(): Promise<RecordedMirrorRelease['data']> {
   await using mirror = await spawnMirror({ ...options, program })
   const served = await fillAndStop(mirror)
   await rename(mirror.dataDir, join(saved, 'data'))
   return served
 }
 
-async function recordBucket(): Promise<Recording['data']> {
-  await using s3 = await startS3('memory')
+async function recordBucket(): Promise<RecordedMirrorRelease['data']> {
+  await using s3 = await startS3Server('memory')
   await using fleet = await TestFleet.open(s3)
   const served = await fillAndStop(await fleet.spawn({ ...options, program }))
   for (const name of await fleet.objects()) {
@@ -73,12 +78,15 @@ async function recordBucket(): Promise<Recording['data']> {
   return served
 }
 
-async function fillAndStop(mirror: SpawnedMirror): Promise<Recording['data']> {
-  await readServed(mirror)
+async function fillAndStop(mirror: SpawnedMirror): Promise<RecordedMirrorRelease['data']> {
+  await snapshotServedContent(mirror)
   if (hasGit) await stage.clone(mirror, 'net', 'v1.0.0')
-  const pinned = await askAdmin(mirror, '/pins/base', { method: 'PUT', body: { items: [`${HOST}/${WIDGET}`] } })
+  const pinned = await requestAdmin(mirror, '/pins/base', {
+    method: 'PUT',
+    body: { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] },
+  })
   if (pinned.status >= 300) throw new Error(`could not pin the provider: ${pinned.text}`)
-  const served = await readServed(mirror)
+  const served = await snapshotServedContent(mirror)
   if ((await mirror.stopWith('SIGTERM')) !== 0) throw new Error(`the mirror did not stop cleanly: ${mirror.logText}`)
   return served
 }

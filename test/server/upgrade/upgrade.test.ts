@@ -4,23 +4,28 @@ import { readdir, readFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
 import { Readable } from 'node:stream'
 import { describe, expect, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
-import { GitStage } from '../../fixtures/git-stage.ts'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { GitTestbed } from '../../fixtures/git-stage.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { cachedAt, jobEnd, operate } from '../fleet/fleet-client.ts'
-import { LINUX, NET, publishNet, TestFleet, WIDGET } from '../fleet/fleet-fixture.ts'
+import { expectAdminSuccess, listLocallyCachedItems, waitForFinishedJob } from '../fleet/fleet-client.ts'
+import { LINUX_PLATFORM, NET_MODULE, publishNetModule, TestFleet, WIDGET_PROVIDER } from '../fleet/fleet-fixture.ts'
 import { createMemoryS3 } from '../fleet/memory-s3.ts'
-import { BUCKET, serveLocally } from '../fleet/s3-server.ts'
-import { RELEASES, type Recording, readServed, TAGGED_TEXT } from './recording.ts'
+import { startLoopbackHttpServer, TEST_BUCKET_NAME } from '../fleet/s3-server.ts'
+import {
+  RECORDED_GIT_FILE_CONTENT,
+  RECORDED_RELEASES_DIRECTORY,
+  type RecordedMirrorRelease,
+  snapshotServedContent,
+} from './recording.ts'
 
 /** Each recording is also opened at a later date, so that nothing in it can expire unnoticed. */
 const YEARS_LATER = [0, 20]
 const YEAR_MS = 365 * 86_400_000
 
-const cases = globSync('*.json', { cwd: RELEASES }).flatMap((file) => {
-  const recording: Recording = JSON.parse(readFileSync(join(RELEASES, file), 'utf8'))
+const cases = globSync('*.json', { cwd: RECORDED_RELEASES_DIRECTORY }).flatMap((file) => {
+  const recording: RecordedMirrorRelease = JSON.parse(readFileSync(join(RECORDED_RELEASES_DIRECTORY, file), 'utf8'))
   return YEARS_LATER.map((years) => ({ release: basename(file, '.json'), years, recording }))
 })
 
@@ -31,42 +36,50 @@ describe.each(cases)(
     const hasGit = recording.hasGit && hasPrograms('git')
 
     /** Unpacks the recording into the directory of a new stage, whose origin has published nothing. */
-    async function openStage(): Promise<GitStage> {
-      const stage = await GitStage.open()
-      execFileSync('tar', ['--no-same-owner', '-xzf', join(RELEASES, `${release}.tar.gz`)], {
+    async function openStage(): Promise<GitTestbed> {
+      const stage = await GitTestbed.open()
+      execFileSync('tar', ['--no-same-owner', '-xzf', join(RECORDED_RELEASES_DIRECTORY, `${release}.tar.gz`)], {
         cwd: stage.directory.path,
       })
       return stage
     }
 
-    function optionsFor(stage: GitStage, mode: 'online' | 'sealed') {
+    function optionsFor(stage: GitTestbed, mode: 'online' | 'sealed') {
       return { ...stage.options({ mode, ...(hasGit ? {} : { git: undefined }) }), now }
     }
 
-    async function expectGitTag(stage: GitStage, mirror: TestMirror): Promise<void> {
-      if (hasGit) expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe(TAGGED_TEXT)
+    async function expectGitTag(stage: GitTestbed, mirror: TestMirror): Promise<void> {
+      if (hasGit) expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe(RECORDED_GIT_FILE_CONTENT)
     }
 
     test("a sealed mirror serves, lists and verifies an older release's data directory", async () => {
       await using stage = await openStage()
       await using mirror = await startMirror({ ...optionsFor(stage, 'sealed'), directory: stage.directory.path })
-      expect(await readServed(mirror)).toEqual(recording.data)
+      expect(await snapshotServedContent(mirror)).toEqual(recording.data)
       await expectGitTag(stage, mirror)
-      expect(await cachedAt(mirror)).toEqual([`${WIDGET} 1.0.0 ${LINUX}`, `${NET} 1.0.0`])
-      const verified = await jobEnd(mirror, (await operate(mirror, 'POST /verify', {})).id)
+      expect(await listLocallyCachedItems(mirror)).toEqual([
+        `${WIDGET_PROVIDER} 1.0.0 ${LINUX_PLATFORM}`,
+        `${NET_MODULE} 1.0.0`,
+      ])
+      const verified = await waitForFinishedJob(mirror, (await expectAdminSuccess(mirror, 'POST /verify', {})).id)
       expect(verified.progress.total).toBeGreaterThanOrEqual(2)
       expect(verified).toMatchObject({ state: 'done', outcomes: { done: verified.progress.total } })
     })
 
     test('versions cached by an older release stay frozen when the origin republishes them', async () => {
       await using stage = await openStage()
-      await stage.origin.publish({ provider: WIDGET, version: '1.0.0', platforms: [LINUX], archiveBytes: 5_000 })
-      publishNet(stage.origin, '1.0.0', '# replaced')
+      await stage.origin.publish({
+        provider: WIDGET_PROVIDER,
+        version: '1.0.0',
+        platforms: [LINUX_PLATFORM],
+        archiveBytes: 5_000,
+      })
+      publishNetModule(stage.origin, '1.0.0', '# replaced')
       if (hasGit) await stage.publish('net', { 'main.tf': '# replaced' })
       await using mirror = await startMirror({ ...optionsFor(stage, 'online'), directory: stage.directory.path })
-      const body = { address: `${HOST}/${WIDGET}`, version: '1.0.0' }
-      expect((await askAdmin(mirror, '/refresh', { method: 'POST', body })).json.code).toBe('ACCEPT_REQUIRED')
-      expect(await readServed(mirror)).toEqual(recording.data)
+      const body = { address: `${REGISTRY_HOST}/${WIDGET_PROVIDER}`, version: '1.0.0' }
+      expect((await requestAdmin(mirror, '/refresh', { method: 'POST', body })).json.code).toBe('ACCEPT_REQUIRED')
+      expect(await snapshotServedContent(mirror)).toEqual(recording.data)
       await expectGitTag(stage, mirror)
     })
 
@@ -74,9 +87,9 @@ describe.each(cases)(
 
     test('a new sealed replica serves a bucket written by an older release', async () => {
       await using stage = await openStage()
-      const objects = createMemoryS3(BUCKET)
+      const objects = createMemoryS3(TEST_BUCKET_NAME)
       // A fleet takes its time from the S3 server.
-      await using s3 = await serveLocally((request, response) => {
+      await using s3 = await startLoopbackHttpServer((request, response) => {
         objects(request, response.setHeader('date', new Date(now()).toUTCString()))
       })
       await using fleet = await TestFleet.open(s3)
@@ -88,7 +101,7 @@ describe.each(cases)(
         await fleet.bucket.upload(relative(directory, file), { size: bytes.length, read: () => Readable.from([bytes]) })
       }
       const replica = await fleet.start(optionsFor(stage, 'sealed'))
-      await expect.poll(() => readServed(replica)).toEqual(recording.bucket)
+      await expect.poll(() => snapshotServedContent(replica)).toEqual(recording.bucket)
       await expectGitTag(stage, replica)
     })
   },

@@ -1,13 +1,19 @@
 import { expect, test } from 'vitest'
-import { classifyAddress } from '../../../src/server/upstream/address-guard.ts'
-import { createUrlRules } from '../../../src/server/upstream/url-rules.ts'
+import { classifyIpAddress } from '../../../src/server/upstream/address-guard.ts'
+import { createOutboundUrlGuard } from '../../../src/server/upstream/url-rules.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
-import { documentRequest, failureOf, origin, startClient, startServer } from './origin-fixture.ts'
+import {
+  catchMirrorError,
+  createTestOriginClient,
+  metadataRequest,
+  startRecordingServer,
+  TEST_ORIGIN_HOST,
+} from './origin-fixture.ts'
 
 test.each(['1.1.1.1', '8.8.8.8', '2606:4700::1111', '64:ff9b::8.8.8.8', '::ffff:8.8.8.8', '2002:0808:0808::1'])(
   'the IP address %s is classified as public',
   (address) => {
-    expect(classifyAddress(address)).toBe('public')
+    expect(classifyIpAddress(address)).toBe('public')
   },
 )
 
@@ -25,7 +31,7 @@ test.each([
   '64:ff9b::10.0.0.1',
   '2002:0a00:0001::1',
 ])('the IP address %s is classified as private', (address) => {
-  expect(classifyAddress(address)).toBe('private')
+  expect(classifyIpAddress(address)).toBe('private')
 })
 
 test.each([
@@ -58,7 +64,7 @@ test.each([
   '4000::1',
   'not an address',
 ])('%s is never allowed as the address of an origin', (address) => {
-  expect(classifyAddress(address)).toBe('forbidden')
+  expect(classifyIpAddress(address)).toBe('forbidden')
 })
 
 const loopbackForms = [
@@ -80,9 +86,9 @@ const loopbackForms = [
 ]
 
 test.each(loopbackForms)('the loopback address https://%s is blocked before a socket opens', async (host) => {
-  await using server = await startServer((_request, response) => response.end('secret'))
-  await using client = await startClient(undefined)
-  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${host}:${server.port}/x`)))
+  await using server = await startRecordingServer((_request, response) => response.end('secret'))
+  await using client = await createTestOriginClient(undefined)
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${host}:${server.port}/x`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(error.message).toMatch(/allowPrivateAddresses/)
   expect(server.sockets.size + server.requests.length).toBe(0)
@@ -98,8 +104,8 @@ test.each([
   '[fd00:ec2::254]',
   '[fe80::1]',
 ])('https://%s is blocked even with allowPrivateAddresses', (host) => {
-  const check = createUrlRules({
-    hostname: origin,
+  const check = createOutboundUrlGuard({
+    hostname: TEST_ORIGIN_HOST,
     hasAddress: false,
     allowHttp: false,
     allowPrivateAddresses: true,
@@ -110,39 +116,39 @@ test.each([
 
 // Systems connect 0.0.0.0 to loopback, so the server would be reached.
 test.each(['0.0.0.0', '0'])('no connection is made to https://%s, even with allowPrivateAddresses', async (host) => {
-  await using server = await startServer((_request, response) => response.end('secret'))
-  await using client = await startClient(undefined, { allowPrivateAddresses: true })
-  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${host}:${server.port}/x`)))
+  await using server = await startRecordingServer((_request, response) => response.end('secret'))
+  await using client = await createTestOriginClient(undefined, { allowPrivateAddresses: true })
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${host}:${server.port}/x`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(server.sockets.size + server.requests.length).toBe(0)
 })
 
 test.each(loopbackForms)('a redirect to the loopback address %s is blocked', async (host) => {
-  await using inner = await startServer((_request, response) => response.end('secret'))
-  await using server = await startServer((_request, response) => {
+  await using inner = await startRecordingServer((_request, response) => response.end('secret'))
+  await using server = await startRecordingServer((_request, response) => {
     // Headers are bytes: what is not ASCII comes percent-encoded.
     const location = `https://${host.replaceAll(/[^ -~]/gu, encodeURIComponent)}:${inner.port}/x`
     response.writeHead(302, { location }).end()
   })
-  await using client = await startClient(server)
-  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/x`)))
+  await using client = await createTestOriginClient(server)
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(server.requests.length).toBe(1)
   expect(inner.sockets.size + inner.requests.length).toBe(0)
 })
 
 test("an origin's configured private address is not allowed for other hosts", async () => {
-  await using server = await startServer((_request, response) => response.end('secret'))
-  await using client = await startClient(server)
-  const error = await failureOf(client.fetchMetadata(documentRequest(`https://127.0.0.1:${server.port}/`)))
+  await using server = await startRecordingServer((_request, response) => response.end('secret'))
+  await using client = await createTestOriginClient(server)
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://127.0.0.1:${server.port}/`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
 })
 
 test('allowPrivateAddresses allows private addresses, both as literals and through DNS', async () => {
-  await using server = await startServer((_request, response) => response.end('{}'))
-  await using client = await startClient(undefined, { allowPrivateAddresses: true })
+  await using server = await startRecordingServer((_request, response) => response.end('{}'))
+  await using client = await createTestOriginClient(undefined, { allowPrivateAddresses: true })
   for (const host of ['127.0.0.1', 'localhost']) {
-    const response = await client.fetchMetadata(documentRequest(`https://${host}:${server.port}/`))
+    const response = await client.fetchMetadata(metadataRequest(`https://${host}:${server.port}/`))
     expect(response.status).toBe(200)
   }
 })
@@ -153,9 +159,9 @@ test.each([
   ['ftp://registry.test.example/x', 'ftp:'],
   ['https://user:secret@registry.test.example/x', 'user name'],
 ])('the URL %s is blocked for its scheme or embedded credentials', async (url, reason) => {
-  await using server = await startServer((_request, response) => response.end())
-  await using client = await startClient(server)
-  const error = await failureOf(client.fetchMetadata(documentRequest(url)))
+  await using server = await startRecordingServer((_request, response) => response.end())
+  await using client = await createTestOriginClient(server)
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(url)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(error.message).toContain(reason)
   expect(error.message).not.toContain('secret')
@@ -165,24 +171,28 @@ test.each([
 test.each(['http://registry.test.example/', 'https://a:b@registry.test.example/', 'file:///etc/passwd'])(
   'a redirect to %s is blocked',
   async (location) => {
-    await using server = await startServer((_request, response) => response.writeHead(302, { location }).end())
-    await using client = await startClient(server)
-    const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/x`)))
+    await using server = await startRecordingServer((_request, response) => response.writeHead(302, { location }).end())
+    await using client = await createTestOriginClient(server)
+    const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`)))
     expect(error.code).toBe('UPSTREAM_REFUSED')
   },
 )
 
 test('allowedHosts limits requests and redirects to the listed hosts and the origin', async () => {
-  await using server = await startServer((request, response) => {
+  await using server = await startRecordingServer((request, response) => {
     if (request.url === '/away') response.writeHead(302, { location: `https://localhost:${server.port}/` }).end()
     else response.end('{}')
   })
   const options = { allowPrivateAddresses: true, allowedHosts: ['*.test.example', '127.0.0.1'] }
-  await using client = await startClient(server, options)
-  expect((await client.fetchMetadata(documentRequest(`https://${origin}/`))).status).toBe(200)
-  expect((await client.fetchMetadata(documentRequest(`https://127.0.0.1:${server.port}/`))).status).toBe(200)
-  for (const url of [`https://localhost:${server.port}/`, `https://${origin}/away`, 'https://test.example/']) {
-    const error = await failureOf(client.fetchMetadata(documentRequest(url)))
+  await using client = await createTestOriginClient(server, options)
+  expect((await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/`))).status).toBe(200)
+  expect((await client.fetchMetadata(metadataRequest(`https://127.0.0.1:${server.port}/`))).status).toBe(200)
+  for (const url of [
+    `https://localhost:${server.port}/`,
+    `https://${TEST_ORIGIN_HOST}/away`,
+    'https://test.example/',
+  ]) {
+    const error = await catchMirrorError(client.fetchMetadata(metadataRequest(url)))
     expect(error.code).toBe('UPSTREAM_REFUSED')
     expect(error.message).toContain('allowedHosts')
   }
@@ -190,28 +200,28 @@ test('allowedHosts limits requests and redirects to the listed hosts and the ori
 
 test("with an address override, SNI, Host and the certificate check still use the origin's name", async () => {
   const servernames: (string | false | null | undefined)[] = []
-  await using server = await startServer((request, response) => {
+  await using server = await startRecordingServer((request, response) => {
     servernames.push('servername' in request.socket ? String(request.socket.servername) : undefined)
     response.end('{}')
   })
-  await using client = await startClient(server)
-  await client.fetchMetadata(documentRequest(`https://${origin}/x`))
-  expect(server.requests[0]?.headers.host).toBe(origin)
-  expect(servernames).toEqual([origin])
+  await using client = await createTestOriginClient(server)
+  await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`))
+  expect(server.requests[0]?.headers.host).toBe(TEST_ORIGIN_HOST)
+  expect(servernames).toEqual([TEST_ORIGIN_HOST])
 
-  await using impostor = await startServer((_request, response) => response.end('{}'), {
+  await using impostor = await startRecordingServer((_request, response) => response.end('{}'), {
     certificateNames: ['127.0.0.1'],
   })
-  await using other = await startClient(impostor)
-  const error = await failureOf(other.fetchMetadata(documentRequest(`https://${origin}/x`)))
+  await using other = await createTestOriginClient(impostor)
+  const error = await catchMirrorError(other.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`)))
   expect(error.code).toBe('UPSTREAM_TLS')
 })
 
 test('an address override that is a host name may resolve to a private address', async () => {
-  await using server = await startServer((_request, response) => response.end('{}'))
-  await using client = await startClient(undefined, {
+  await using server = await startRecordingServer((_request, response) => response.end('{}'))
+  await using client = await createTestOriginClient(undefined, {
     hostname: 'cdn.test.example' as Hostname,
     address: { host: 'localhost', port: server.port },
   })
-  expect((await client.fetchMetadata(documentRequest('https://cdn.test.example/'))).status).toBe(200)
+  expect((await client.fetchMetadata(metadataRequest('https://cdn.test.example/'))).status).toBe(200)
 })

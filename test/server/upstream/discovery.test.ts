@@ -4,23 +4,23 @@ import { pino } from 'pino'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
-import { Discovery, type DiscoveryOptions } from '../../../src/server/upstream/discovery.ts'
-import type { DiscoveryStore } from '../../../src/server/upstream/discovery-memory.ts'
+import { ServiceDiscoveryClient, type ServiceDiscoveryOptions } from '../../../src/server/upstream/discovery.ts'
+import type { DiscoveryDocumentStore } from '../../../src/server/upstream/discovery-memory.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { hasSharedData, sharedData } from '../../shared-data.ts'
-import { failure, hang, MemoryOriginClient, type Reply } from './memory-origin-client.ts'
+import { createUpstreamError, hangForever, MemoryOriginClient, type StubResponse } from './memory-origin-client.ts'
 
 const HOST = parseHostname('registry.acme.example')
 const WELL_KNOWN = 'https://registry.acme.example/.well-known/terraform.json'
 const BASE = 'https://registry.acme.example/v1/providers/'
-const GOOD: Reply = { body: { 'providers.v1': '/v1/providers/' } }
+const GOOD: StubResponse = { body: { 'providers.v1': '/v1/providers/' } }
 const FRESH_FOR_MS = 1000
 
 afterEach(() => {
   vi.restoreAllMocks()
 })
 
-class MapStore implements DiscoveryStore {
+class MapStore implements DiscoveryDocumentStore {
   readonly entries = new Map<string, string>()
   async get(key: string): Promise<unknown> {
     const text = this.entries.get(key)
@@ -36,24 +36,28 @@ class Clock {
   readonly now = () => this.at
 }
 
-function setUp(overrides: Partial<DiscoveryOptions> = {}) {
+function setUp(overrides: Partial<ServiceDiscoveryOptions> = {}) {
   const client = new MemoryOriginClient()
   const memory = new MapStore()
   const clock = new Clock()
   const logged: Record<string, unknown>[] = []
   const log = pino({ level: 'warn' }, { write: (line: string) => logged.push(JSON.parse(line)) })
   const options = { hostname: HOST, client, overrides: {}, memory, freshForMs: FRESH_FOR_MS, graceMs: 30, log }
-  const create = (more: Partial<DiscoveryOptions> = {}) =>
-    new Discovery({ ...options, now: clock.now, ...overrides, ...more })
+  const create = (more: Partial<ServiceDiscoveryOptions> = {}) =>
+    new ServiceDiscoveryClient({ ...options, now: clock.now, ...overrides, ...more })
   return { client, memory, clock, logged, create, discovery: create() }
 }
 
-function discoverModules(discovery: Discovery) {
+function discoverModules(discovery: ServiceDiscoveryClient) {
   const request = { signal: AbortSignal.timeout(10_000), hops: [] }
   return discovery.serviceBase('modules.v1', request).then(({ url }) => url.href)
 }
 
-function discoverProviders(discovery: Discovery, signal = AbortSignal.timeout(10_000), hops: readonly string[] = []) {
+function discoverProviders(
+  discovery: ServiceDiscoveryClient,
+  signal = AbortSignal.timeout(10_000),
+  hops: readonly string[] = [],
+) {
   return discovery.serviceBase('providers.v1', { signal, hops }).then(({ url }) => url.href)
 }
 
@@ -180,7 +184,7 @@ describe("a service's base URL", () => {
 })
 
 describe('a host that is not a registry', () => {
-  test.each<[string, Reply]>([
+  test.each<[string, StubResponse]>([
     ['a web page', { mediaType: 'text/html', body: '<html></html>' }],
     ['JSON under another media type', { mediaType: 'text/plain', body: { 'providers.v1': '/' } }],
     ['an array', { body: [] }],
@@ -261,7 +265,7 @@ describe('discovery caching', () => {
 
   test('a caller that aborts gets UPSTREAM_TIMEOUT, and discovery continues for other callers', async () => {
     const { client, discovery } = setUp()
-    const gate = Promise.withResolvers<Reply>()
+    const gate = Promise.withResolvers<StubResponse>()
     client.on(WELL_KNOWN, () => gate.promise)
     const caller = new AbortController()
     const impatient = discoverProviders(discovery, caller.signal)
@@ -282,7 +286,7 @@ describe('discovery caching', () => {
 
   test('a discovery refresh has its own timeout of five minutes', async () => {
     const { client, discovery } = setUp()
-    client.on(WELL_KNOWN, hang)
+    client.on(WELL_KNOWN, hangForever)
     const caller = AbortSignal.timeout(60_000)
     const deadline = AbortSignal.timeout(20)
     const timeout = vi.spyOn(AbortSignal, 'timeout').mockReturnValue(deadline)
@@ -292,13 +296,13 @@ describe('discovery caching', () => {
 })
 
 describe('a failing origin with a cached discovery document', () => {
-  test.each<[string, () => Reply | Promise<Reply>]>([
+  test.each<[string, () => StubResponse | Promise<StubResponse>]>([
     ['404', () => ({ status: 404, body: '' })],
     ['403', () => ({ status: 403, body: '' })],
     ['500', () => ({ status: 500, body: '' })],
     ['a web page', () => ({ mediaType: 'text/html', body: '<html>' })],
     ['an unusable service URL', () => ({ body: { 'providers.v1': 'ftp://x.example/' } })],
-    ['no connection', () => Promise.reject(failure('UPSTREAM_UNREACHABLE', new URL(WELL_KNOWN)))],
+    ['no connection', () => Promise.reject(createUpstreamError('UPSTREAM_UNREACHABLE', new URL(WELL_KNOWN)))],
   ])(
     'after %s, the cached discovery document stays in use, with one warning for each attempt',
     async (_name, route) => {
@@ -324,7 +328,7 @@ describe('a failing origin with a cached discovery document', () => {
 
   test('if discovery hangs, only the first request waits, and the refresh continues in the background', async () => {
     const { client, discovery, logged } = await setUpExpired()
-    const gate = Promise.withResolvers<Reply>()
+    const gate = Promise.withResolvers<StubResponse>()
     client.on(WELL_KNOWN, () => gate.promise)
     expect(await discoverProviders(discovery)).toBe(BASE)
     expect(client.inFlight).toBe(1)
@@ -366,7 +370,7 @@ describe('the stored discovery document', () => {
     clock.at += 365 * 24 * 3_600_000
     expect(await discoverProviders(create())).toBe(BASE)
     expect(client.count(WELL_KNOWN)).toBe(2)
-    client.on(WELL_KNOWN, hang)
+    client.on(WELL_KNOWN, hangForever)
     expect(await discoverProviders(create())).toBe(BASE)
   })
 

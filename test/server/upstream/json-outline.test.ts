@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { JsonOutline } from '../../../src/server/upstream/json-outline.ts'
+import { JsonDepthPruner } from '../../../src/server/upstream/json-outline.ts'
 
 function pruneInChunks(text: string, maxDepth: number, chunkBytes: number): unknown {
-  const [outline, bytes, kept] = [new JsonOutline(maxDepth), Buffer.from(text), [] as Buffer[]]
+  const [outline, bytes, kept] = [new JsonDepthPruner(maxDepth), Buffer.from(text), [] as Buffer[]]
   for (let at = 0; at < bytes.length; at += chunkBytes) kept.push(outline.filter(bytes.subarray(at, at + chunkBytes)))
   return JSON.parse(Buffer.concat(kept).toString())
 }

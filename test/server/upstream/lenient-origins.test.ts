@@ -4,22 +4,22 @@ import { Duplex } from 'node:stream'
 import { createServer as createTlsServer } from 'node:tls'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { withLenientResponses } from '../../../src/server/upstream/lenient-responses.ts'
-import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
+import { withLenientHeaderParsing } from '../../../src/server/upstream/lenient-responses.ts'
+import { createTestCa } from '../../fixtures/tls-fixture.ts'
 import {
   archiveRequest,
-  documentRequest,
-  failureOf,
-  origin,
-  readArchive,
-  startClient,
-  startServer,
-  testAuthority,
+  catchMirrorError,
+  createTestOriginClient,
+  getSharedTestCa,
+  metadataRequest,
+  readArchiveStream,
+  startRecordingServer,
+  TEST_ORIGIN_HOST,
 } from './origin-fixture.ts'
 
 /** The mirror accepts the same responses as Go's HTTP client. */
 
-const url = `https://${origin}/doc`
+const url = `https://${TEST_ORIGIN_HOST}/doc`
 const OK = 'HTTP/1.1 200 OK\r\n'
 const CHUNKS = 'Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n'
 
@@ -34,23 +34,23 @@ describe('nonstandard HTTP responses', () => {
     ['an unknown content encoding', `${OK}Content-Encoding: aws-chunked\r\n${CHUNKS}`, 1],
   ])('a response with %s is accepted', async (_, response, connections) => {
     let opened = 0
-    await using server = createTlsServer(await (await testAuthority()).issue([origin]), (socket) => {
+    await using server = createTlsServer(await (await getSharedTestCa()).issue([TEST_ORIGIN_HOST]), (socket) => {
       opened++
       socket.on('error', () => undefined).on('data', () => socket.write(response))
     })
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port }
-    await using client = await startClient(undefined, { address, concurrency: 1, retries: 0 })
-    for (const _ of [1, 2]) expect((await client.fetchMetadata(documentRequest(url))).body.toString()).toBe('{}')
+    await using client = await createTestOriginClient(undefined, { address, concurrency: 1, retries: 0 })
+    for (const _ of [1, 2]) expect((await client.fetchMetadata(metadataRequest(url))).body.toString()).toBe('{}')
     expect(opened).toBe(connections)
   })
 
   test.each([`${OK}Content-Length: 2\r\nContent-Length: 3\r\n\r\n{}`, 'SSH-2.0-OpenSSH\r\n'])(
     'a response that is ambiguous or not HTTP is still an error: %j',
     async (response) => {
-      await using server = await startServer(({ socket }) => socket.write(response))
-      await using client = await startClient(server, { retries: 0 })
-      expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_UNREACHABLE')
+      await using server = await startRecordingServer(({ socket }) => socket.write(response))
+      await using client = await createTestOriginClient(server, { retries: 0 })
+      expect((await catchMirrorError(client.fetchMetadata(metadataRequest(url)))).code).toBe('UPSTREAM_UNREACHABLE')
     },
   )
 
@@ -60,8 +60,8 @@ describe('nonstandard HTTP responses', () => {
     fc.assert(
       fc.property(cuts, (starts) => {
         const socket = new Duplex({ read() {}, write() {} }) as Socket
-        const target = { hostname: origin, protocol: 'https:', port: '443' }
-        withLenientResponses((_, callback) => callback(null, socket))(target, () => socket.write('GET'))
+        const target = { hostname: TEST_ORIGIN_HOST, protocol: 'https:', port: '443' }
+        withLenientHeaderParsing((_, callback) => callback(null, socket))(target, () => socket.write('GET'))
         const chunks = starts.map((start, index) => {
           socket.push(Buffer.from(response.slice(start, starts[index + 1]), 'latin1'))
           return socket.read()?.toString('latin1') ?? ''
@@ -82,12 +82,12 @@ describe('authorization of archive downloads', () => {
     ['is dropped if an object store rejects it', '', false, 401, XML, [true, false]],
     ['is sent to an unsigned archive URL', '?a=1', true, 401, {}, [true]],
   ])("the origin's token %s", async (_, query, requiresToken, status, headers, sent) => {
-    await using server = await startServer((request, response) => {
+    await using server = await startRecordingServer((request, response) => {
       if ('authorization' in request.headers === requiresToken) response.end('archive')
       else response.writeHead(status, headers).end()
     })
-    await using client = await startClient(server, { token: () => 'secret' })
-    const { bytes } = await readArchive(await client.openArchive(archiveRequest(url + query)))
+    await using client = await createTestOriginClient(server, { token: () => 'secret' })
+    const { bytes } = await readArchiveStream(await client.openArchive(archiveRequest(url + query)))
     expect([bytes.toString(), server.requests.map((each) => 'authorization' in each.headers)]).toEqual([
       'archive',
       sent,
@@ -97,14 +97,14 @@ describe('authorization of archive downloads', () => {
 
 describe('TLS', () => {
   test('a trusted leaf certificate is accepted, but other certificates from its CA are not', async () => {
-    const ca = await createTestAuthority()
-    const [issued, sibling] = [await ca.issue([origin]), await ca.issue([origin])]
+    const ca = await createTestCa()
+    const [issued, sibling] = [await ca.issue([TEST_ORIGIN_HOST]), await ca.issue([TEST_ORIGIN_HOST])]
     const pinned = { ...ca, issue: async () => issued }
-    await using server = await startServer((_, response) => response.end('{}'), { authority: pinned })
-    await using client = await startClient(server, { ca: [issued.cert] })
-    expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
-    await using stranger = await startClient(server, { ca: [sibling.cert] })
-    expect((await failureOf(stranger.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
+    await using server = await startRecordingServer((_, response) => response.end('{}'), { authority: pinned })
+    await using client = await createTestOriginClient(server, { ca: [issued.cert] })
+    expect((await client.fetchMetadata(metadataRequest(url))).status).toBe(200)
+    await using stranger = await createTestOriginClient(server, { ca: [sibling.cert] })
+    expect((await catchMirrorError(stranger.fetchMetadata(metadataRequest(url)))).code).toBe('UPSTREAM_TLS')
   })
 
   test('a server without secure renegotiation requires allowLegacyTls, which the error names', async () => {
@@ -116,8 +116,8 @@ describe('TLS', () => {
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port }
     const failureWith = async (allowLegacyTls: boolean) => {
-      await using client = await startClient(undefined, { address, allowLegacyTls, retries: 0 })
-      return (await failureOf(client.fetchMetadata(documentRequest(url)))).message
+      await using client = await createTestOriginClient(undefined, { address, allowLegacyTls, retries: 0 })
+      return (await catchMirrorError(client.fetchMetadata(metadataRequest(url)))).message
     }
     expect(await failureWith(false)).toMatch(/RFC 5746.*upstream\.allowLegacyTls/)
     expect(await failureWith(true)).toContain('access denied')

@@ -1,15 +1,15 @@
 import { MirrorError } from '../../../src/base/errors.ts'
 import { redactUrl } from '../../../src/base/redaction.ts'
 import type {
-  ArchiveRequest,
-  DocumentRequest,
-  DocumentResponse,
   OriginClient,
+  UpstreamArchiveRequest,
+  UpstreamMetadataRequest,
+  UpstreamMetadataResponse,
 } from '../../../src/server/upstream/http-client.ts'
 import type { ArchiveStream } from '../../../src/server/upstream/provider-upstream.ts'
 
 /** What a URL returns: a body (objects as JSON), or a redirect. */
-export type Reply =
+export type StubResponse =
   | {
       readonly status?: number
       readonly mediaType?: string
@@ -18,7 +18,7 @@ export type Reply =
     }
   | { readonly redirect: string }
 
-type Route = Reply | ((request: DocumentRequest) => Reply | Promise<Reply>)
+type Route = StubResponse | ((request: UpstreamMetadataRequest) => StubResponse | Promise<StubResponse>)
 
 /**
  * An `OriginClient` that responds from a map of URLs. Like the real client, it counts redirects, throws for outages,
@@ -26,8 +26,8 @@ type Route = Reply | ((request: DocumentRequest) => Reply | Promise<Reply>)
  */
 export class MemoryOriginClient implements OriginClient {
   /** Every request, in order. */
-  readonly requests: DocumentRequest[] = []
-  readonly archives: ArchiveRequest[] = []
+  readonly requests: UpstreamMetadataRequest[] = []
+  readonly archives: UpstreamArchiveRequest[] = []
   inFlight = 0
   maxInFlight = 0
   readonly #routes = new Map<string, Route>()
@@ -42,12 +42,12 @@ export class MemoryOriginClient implements OriginClient {
     return this.requests.filter((request) => String(request.url) === url).length
   }
 
-  async fetchMetadata(request: DocumentRequest): Promise<DocumentResponse> {
+  async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
     this.requests.push(request)
     this.inFlight++
     this.maxInFlight = Math.max(this.maxInFlight, this.inFlight)
     const aborted = Promise.withResolvers<never>()
-    const onAbort = () => aborted.reject(failure('UPSTREAM_TIMEOUT', new URL(request.url)))
+    const onAbort = () => aborted.reject(createUpstreamError('UPSTREAM_TIMEOUT', new URL(request.url)))
     if (request.signal.aborted) onAbort()
     request.signal.addEventListener('abort', onAbort, { once: true })
     try {
@@ -58,7 +58,7 @@ export class MemoryOriginClient implements OriginClient {
     }
   }
 
-  async #respond(request: DocumentRequest): Promise<DocumentResponse> {
+  async #respond(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
     let url = new URL(request.url)
     for (let redirects = 0; redirects <= (request.maxRedirects ?? 5); redirects++) {
       const route = this.#routes.get(url.href) ?? { status: 404, mediaType: 'text/plain', body: 'not found' }
@@ -66,10 +66,10 @@ export class MemoryOriginClient implements OriginClient {
       if (!('redirect' in reply)) return readReply(reply, url, request.maxBytes)
       url = new URL(reply.redirect, url)
     }
-    throw failure('UPSTREAM_INVALID', url)
+    throw createUpstreamError('UPSTREAM_INVALID', url)
   }
 
-  async openArchive(request: ArchiveRequest): Promise<ArchiveStream> {
+  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream> {
     this.archives.push(request)
     return {
       size: 3,
@@ -82,18 +82,25 @@ export class MemoryOriginClient implements OriginClient {
   async close(): Promise<void> {}
 }
 
-export function hang(): Promise<never> {
+export function hangForever(): Promise<never> {
   return new Promise(() => {})
 }
 
 /** What the real client throws. */
-export function failure(code: 'UPSTREAM_TIMEOUT' | 'UPSTREAM_UNREACHABLE' | 'UPSTREAM_INVALID', url: URL): MirrorError {
+export function createUpstreamError(
+  code: 'UPSTREAM_TIMEOUT' | 'UPSTREAM_UNREACHABLE' | 'UPSTREAM_INVALID',
+  url: URL,
+): MirrorError {
   const where = { host: url.host, upstreamUrl: redactUrl(url) }
   if (code === 'UPSTREAM_INVALID') return new MirrorError(code, 'too many redirects', { ...where, reason: 'redirects' })
   return new MirrorError(code, code, where)
 }
 
-function readReply(reply: Exclude<Reply, { redirect: string }>, url: URL, maxBytes: number): DocumentResponse {
+function readReply(
+  reply: Exclude<StubResponse, { redirect: string }>,
+  url: URL,
+  maxBytes: number,
+): UpstreamMetadataResponse {
   const { status = 200, mediaType = 'application/json', body: content } = reply
   const host = url.host
   const upstreamUrl = redactUrl(url)

@@ -1,6 +1,6 @@
 import type { LookupAddress } from 'node:dns'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { shareLookups } from '../../../src/server/upstream/name-lookup.ts'
+import { deduplicateDnsLookups } from '../../../src/server/upstream/name-lookup.ts'
 
 const here: LookupAddress[] = [{ address: '127.0.0.1', family: 4 }]
 
@@ -11,7 +11,7 @@ afterEach(() => void vi.useRealTimers())
 function setUp() {
   const queried: string[] = []
   const results: PromiseWithResolvers<LookupAddress[]>[] = []
-  const find = shareLookups((hostname) => {
+  const find = deduplicateDnsLookups((hostname) => {
     queried.push(hostname)
     const result = Promise.withResolvers<LookupAddress[]>()
     results.push(result)

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { parseJsonResponse } from '../../../src/server/upstream/registry/origin-response.ts'
-import { cpuMs, outcome, thrownBy } from '../../terraform/protocol/only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../../terraform/protocol/only-mirror-errors.ts'
 
 const url = new URL('https://registry.acme.example/v1/providers/acme/widget/versions?token=secret')
 
@@ -18,7 +18,7 @@ describe("parsing a registry's JSON response", () => {
     ['both, after other values', `{"ok": [1, {}, []], "x": ${'[{"y":'.repeat(60_000)}0${'}]'.repeat(60_000)}}`],
     ['never closed', '['.repeat(1_000_000)],
   ])('rejects JSON that nests deeper than 100 levels (%s)', (_, text) => {
-    expect(thrownBy(() => parse(text))).toMatchObject({
+    expect(catchMirrorError(() => parse(text))).toMatchObject({
       code: 'UPSTREAM_INVALID',
       message: expect.stringContaining('JSON that nests deeper than 100 levels (application/json)'),
       fields: { host: url.host, upstreamUrl: expect.not.stringContaining('secret') },
@@ -41,7 +41,7 @@ describe("parsing a registry's JSON response", () => {
   })
 
   it('detects excessive nesting despite closing brackets inside strings', () => {
-    expect(thrownBy(() => parse('["]",'.repeat(101) + 0 + ']'.repeat(101)))).toMatchObject({
+    expect(catchMirrorError(() => parse('["]",'.repeat(101) + 0 + ']'.repeat(101)))).toMatchObject({
       message: expect.stringContaining('deeper than 100'),
     })
   })
@@ -54,6 +54,6 @@ describe("parsing a registry's JSON response", () => {
     ['brackets in a string without an end', `"${'['.repeat(1_000_000)}`],
     ['many strings of brackets', JSON.stringify(Array.from({ length: 200_000 }, () => '[['))],
   ])('scans a megabyte of JSON with %s in under a second', (_, text) => {
-    expect(cpuMs(() => outcome(() => parse(text)))).toBeLessThan(1_000)
+    expect(measureCpuMs(() => resultOrMirrorError(() => parse(text)))).toBeLessThan(1_000)
   })
 })

@@ -7,40 +7,46 @@ import type { OriginClient } from '../../../src/server/upstream/http-client.ts'
 import { createOriginClient, type OriginClientOptions } from '../../../src/server/upstream/origin-client.ts'
 import type { ArchiveStream } from '../../../src/server/upstream/provider-upstream.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
-import { createTestAuthority, type TestAuthority } from '../../fixtures/tls-fixture.ts'
+import { createTestCa, type TestCa } from '../../fixtures/tls-fixture.ts'
 
-export type Handler = (request: IncomingMessage, response: ServerResponse) => void
+export type TestRequestHandler = (request: IncomingMessage, response: ServerResponse) => void
 
 /** A server on loopback that records its requests. */
-export interface TestServer extends AsyncDisposable {
+export interface RecordingHttpServer extends AsyncDisposable {
   readonly port: number
   readonly requests: IncomingMessage[]
   readonly sockets: Set<Socket>
-  handler: Handler
+  handler: TestRequestHandler
 }
 
-export const names = ['registry.test.example', 'cdn.test.example', 'other.test.example', 'localhost', '127.0.0.1']
-export const origin = 'registry.test.example'
+export const TEST_CERTIFICATE_NAMES = [
+  'registry.test.example',
+  'cdn.test.example',
+  'other.test.example',
+  'localhost',
+  '127.0.0.1',
+]
+export const TEST_ORIGIN_HOST = 'registry.test.example'
 
-let sharedCa: Promise<TestAuthority> | undefined
+let sharedCa: Promise<TestCa> | undefined
 /** One CA for all tests of a file. */
-export function testAuthority(): Promise<TestAuthority> {
-  sharedCa ??= createTestAuthority()
+export function getSharedTestCa(): Promise<TestCa> {
+  sharedCa ??= createTestCa()
   return sharedCa
 }
 
-export async function startServer(
-  handler: Handler,
-  options: { http?: boolean; certificateNames?: string[]; authority?: TestAuthority } = {},
-): Promise<TestServer> {
-  const issuer = options.authority ?? (await testAuthority())
-  const listener: Handler = (request, response) => {
+export async function startRecordingServer(
+  handler: TestRequestHandler,
+  options: { http?: boolean; certificateNames?: string[]; authority?: TestCa } = {},
+): Promise<RecordingHttpServer> {
+  const issuer = options.authority ?? (await getSharedTestCa())
+  const listener: TestRequestHandler = (request, response) => {
     running.requests.push(request)
     running.handler(request, response)
   }
   const server = options.http
     ? createHttpServer(listener)
-    : createHttpsServer(await issuer.issue(options.certificateNames ?? names), listener)
+    : createHttpsServer(await issuer.issue(options.certificateNames ?? TEST_CERTIFICATE_NAMES), listener)
   const sockets = new Set<Socket>()
   server.on('connection', (socket: Socket) => {
     sockets.add(socket)
@@ -48,7 +54,7 @@ export async function startServer(
   })
   server.on('tlsClientError', () => undefined)
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  const running: TestServer = {
+  const running: RecordingHttpServer = {
     port: (server.address() as AddressInfo).port,
     requests: [],
     sockets,
@@ -61,7 +67,7 @@ export async function startServer(
   return running
 }
 
-export interface Observed {
+export interface ObservedUpstreamEvents {
   responses: { host: string; status: number | 'error' }[]
   /** Requests whose responses are not complete. */
   inFlight: number
@@ -69,20 +75,20 @@ export interface Observed {
   retried: string[]
 }
 
-export type TestClient = OriginClient & AsyncDisposable & { readonly observed: Observed }
+export type TestOriginClient = OriginClient & AsyncDisposable & { readonly observed: ObservedUpstreamEvents }
 
 /** A client of `registry.test.example` at `server`. A test of a time limit sets its own. */
-export async function startClient(
-  server: TestServer | undefined,
+export async function createTestOriginClient(
+  server: RecordingHttpServer | undefined,
   overrides: Partial<OriginClientOptions> = {},
-): Promise<TestClient> {
-  const observed: Observed = { responses: [], inFlight: 0, received: 0, retried: [] }
+): Promise<TestOriginClient> {
+  const observed: ObservedUpstreamEvents = { responses: [], inFlight: 0, received: 0, retried: [] }
   const client = createOriginClient({
-    hostname: origin as Hostname,
+    hostname: TEST_ORIGIN_HOST as Hostname,
     ...(server && { address: { host: '127.0.0.1', port: server.port } }),
     allowHttp: false,
     allowPrivateAddresses: false,
-    ca: [(await testAuthority()).caPem],
+    ca: [(await getSharedTestCa()).caPem],
     hosts: new Map(),
     userAgent: 'Terramirror/test',
     terraformVersion: '1.11.4',
@@ -115,7 +121,7 @@ export async function startClient(
   }
 }
 
-export function documentRequest(url: string, overrides: { trusted?: boolean; maxBytes?: number; ms?: number } = {}) {
+export function metadataRequest(url: string, overrides: { trusted?: boolean; maxBytes?: number; ms?: number } = {}) {
   const { trusted = false, maxBytes = 1_000_000, ms = 20_000 } = overrides
   return { url, signal: AbortSignal.timeout(ms), hops: [], maxBytes, trusted }
 }
@@ -126,7 +132,7 @@ export function archiveRequest(url: string, overrides: { maxBytes?: number; ms?:
 }
 
 /** The MirrorError that a promise fails with. */
-export async function failureOf(promise: Promise<unknown>): Promise<MirrorError> {
+export async function catchMirrorError(promise: Promise<unknown>): Promise<MirrorError> {
   try {
     await promise
   } catch (error) {
@@ -137,7 +143,7 @@ export async function failureOf(promise: Promise<unknown>): Promise<MirrorError>
 }
 
 /** Reads an archive to its end and handles `restart`. */
-export async function readArchive(stream: ArchiveStream): Promise<{ bytes: Buffer; restarts: number }> {
+export async function readArchiveStream(stream: ArchiveStream): Promise<{ bytes: Buffer; restarts: number }> {
   let chunks: Buffer[] = []
   let restarts = 0
   for await (const chunk of stream) {

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { OriginList } from '../../../src/admin-api/stock.ts'
+import { OriginStateList } from '../../../src/admin-api/stock.ts'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { OriginStates } from '../../../src/server/upstream/origin-states.ts'
-import { findOriginKey } from '../../../src/terraform/protocol/origin-key.ts'
+import { OriginHealthTracker } from '../../../src/server/upstream/origin-states.ts'
+import { matchConfiguredOrigin } from '../../../src/terraform/protocol/origin-key.ts'
 
 const origins = {
   'registry.example.test': { verification: { signatures: 'required' as const } },
@@ -17,12 +17,16 @@ const limited = new MirrorError('UPSTREAM_RATE_LIMITED', 'it limits our requests
 })
 
 let now: number
-let states: OriginStates
+let states: OriginHealthTracker
 
 beforeEach(() => {
   now = Date.parse('2026-12-01T10:00:00Z')
   const keys = Object.keys(origins)
-  states = new OriginStates({ origins, findOriginKey: (hostname) => findOriginKey(keys, hostname), now: () => now })
+  states = new OriginHealthTracker({
+    origins,
+    findOriginKey: (hostname) => matchConfiguredOrigin(keys, hostname),
+    now: () => now,
+  })
 })
 
 const registry = () => states.list([])[0]
@@ -30,7 +34,7 @@ const registry = () => states.list([])[0]
 describe('origin health', () => {
   it('every configured origin starts with the health "unknown", in the admin API\'s format', () => {
     const list = states.list([])
-    expect(OriginList.parse({ items: list, next: null }).items).toEqual(list)
+    expect(OriginStateList.parse({ items: list, next: null }).items).toEqual(list)
     expect(list.map(({ host, health, signatures }) => [host, health, signatures])).toEqual([
       ['registry.example.test', 'unknown', 'required'],
       ['*.corp.example', 'unknown', 'whenListed'],

@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { findOriginText } from '../../../src/server/upstream/origin-text.ts'
-import { cpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
+import { extractOriginErrorMessage } from '../../../src/server/upstream/origin-text.ts'
+import { measureCpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
 
 function fromJson(document: unknown): string | undefined {
-  return findOriginText(Buffer.from(JSON.stringify(document)), 'json')
+  return extractOriginErrorMessage(Buffer.from(JSON.stringify(document)), 'json')
 }
 
 describe("extracting the message from an origin's error response", () => {
@@ -31,7 +31,7 @@ describe("extracting the message from an origin's error response", () => {
     )
     fc.assert(
       fc.property(bytes, fc.constantFrom('json' as const, 'text' as const), (body, format) => {
-        const text = findOriginText(Buffer.from(body), format)
+        const text = extractOriginErrorMessage(Buffer.from(body), format)
         expect(text === undefined || (text.length > 0 && text.length <= 200)).toBe(true)
       }),
       { numRuns: 500 },
@@ -42,8 +42,8 @@ describe("extracting the message from an origin's error response", () => {
     'handles an error body with a megabyte of %j quickly',
     (unit) => {
       const text = unit.repeat(1e6 / unit.length)
-      expect(cpuMs(() => fromJson({ message: text }))).toBeLessThan(2_000)
-      expect(cpuMs(() => findOriginText(Buffer.from(text), 'text'))).toBeLessThan(2_000)
+      expect(measureCpuMs(() => fromJson({ message: text }))).toBeLessThan(2_000)
+      expect(measureCpuMs(() => extractOriginErrorMessage(Buffer.from(text), 'text'))).toBeLessThan(2_000)
     },
   )
 })

@@ -3,20 +3,20 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseRetryAfter } from '../../../src/server/upstream/backoff.ts'
 import { AttemptFailed } from '../../../src/server/upstream/failure.ts'
-import { RateLimits } from '../../../src/server/upstream/rate-limits.ts'
+import { HostRateLimitTracker } from '../../../src/server/upstream/rate-limits.ts'
 import type { OriginResponse } from '../../../src/server/upstream/response.ts'
-import { cpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
 import {
   archiveRequest,
-  documentRequest,
-  failureOf,
-  origin,
-  readArchive,
-  startClient,
-  startServer,
+  catchMirrorError,
+  createTestOriginClient,
+  metadataRequest,
+  readArchiveStream,
+  startRecordingServer,
+  TEST_ORIGIN_HOST,
 } from './origin-fixture.ts'
 
-const url = `https://${origin}/doc`
+const url = `https://${TEST_ORIGIN_HOST}/doc`
 
 function createResponse(status: number, headers = {}): OriginResponse {
   return { url: new URL(url), status, headers, body: Readable.from([]) as OriginResponse['body'] }
@@ -34,45 +34,47 @@ function catchRateLimit(check: () => void): AttemptFailed {
 
 test('after a 429, no path of the host is requested before Retry-After has passed', async () => {
   let nowMs = 1_000_000
-  await using server = await startServer((_request, response) => {
+  await using server = await startRecordingServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '30' }).end()
     else response.end('{}')
   })
-  await using client = await startClient(server, { now: () => nowMs })
-  const first = await failureOf(client.fetchMetadata(documentRequest(url)))
+  await using client = await createTestOriginClient(server, { now: () => nowMs })
+  const first = await catchMirrorError(client.fetchMetadata(metadataRequest(url)))
   expect(first.is('UPSTREAM_RATE_LIMITED') && first.fields).toEqual({
-    host: origin,
+    host: TEST_ORIGIN_HOST,
     upstreamUrl: url,
     upstreamStatus: 429,
     retryAfterMs: 30_000,
   })
   expect(first.message).toContain('upstream 429')
   nowMs += 29_000
-  const second = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/other`)))
+  const second = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/other`)))
   expect(second.is('UPSTREAM_RATE_LIMITED') && second.fields.retryAfterMs).toBe(1_000)
   expect(server.requests.length).toBe(1)
   nowMs += 1_000
-  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(metadataRequest(url))).status).toBe(200)
 })
 
 test('a request waits out a short Retry-After, and then succeeds', async () => {
-  await using server = await startServer((_request, response) => {
+  await using server = await startRecordingServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '1' }).end()
     else response.end('{}')
   })
-  await using client = await startClient(server)
+  await using client = await createTestOriginClient(server)
   const started = performance.now()
-  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(metadataRequest(url))).status).toBe(200)
   expect(performance.now() - started).toBeGreaterThan(900)
   expect(client.observed.retried).toEqual(['rate-limit'])
 })
 
 test('a 503 with a long Retry-After fails immediately, and does not block later requests', async () => {
-  await using server = await startServer((_request, response) => response.writeHead(503, { 'retry-after': '60' }).end())
-  await using client = await startClient(server)
-  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
+  await using server = await startRecordingServer((_request, response) =>
+    response.writeHead(503, { 'retry-after': '60' }).end(),
+  )
+  await using client = await createTestOriginClient(server)
+  expect((await catchMirrorError(client.fetchMetadata(metadataRequest(url)))).code).toBe('UPSTREAM_STATUS')
   expect(server.requests.length).toBe(1)
-  await failureOf(client.fetchMetadata(documentRequest(url)))
+  await catchMirrorError(client.fetchMetadata(metadataRequest(url)))
   expect(server.requests.length).toBe(2)
 })
 
@@ -85,7 +87,7 @@ test.each([
   [403, { 'x-ratelimit-remaining': '0', 'x-ratelimit-reset': '1800000020' }, 20_000],
   [403, { 'retry-after': '30' }, 30_000],
 ])('a %i response with the headers %j is a rate limit of %i ms', (status, headers, retryAfterMs) => {
-  const limits = new RateLimits(() => 1_800_000_000_000)
+  const limits = new HostRateLimitTracker(() => 1_800_000_000_000)
   const failed = catchRateLimit(() => limits.assertNotLimited(createResponse(status, headers)))
   expect(failed.failure.is('UPSTREAM_RATE_LIMITED') && failed.failure.fields).toMatchObject({
     upstreamStatus: status,
@@ -95,7 +97,7 @@ test.each([
 
 test('without Retry-After, rate limit pauses double up to 60 s, and reset after a success', () => {
   let now = 1_800_000_000_000
-  const limits = new RateLimits(() => now)
+  const limits = new HostRateLimitTracker(() => now)
   const pauses = Array.from({ length: 8 }, () => {
     const { retryAfterMs = 0 } = catchRateLimit(() => limits.assertNotLimited(createResponse(429)))
     // Requests that were sent together are limited together.
@@ -109,29 +111,31 @@ test('without Retry-After, rate limit pauses double up to 60 s, and reset after 
 })
 
 test('an archive download waits out a rate limit that is too long for a metadata request', async () => {
-  await using server = await startServer((_request, response) => {
+  await using server = await startRecordingServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '9' }).end()
     else response.end('zip')
   })
-  await using client = await startClient(server)
-  expect((await readArchive(await client.openArchive(archiveRequest(url)))).bytes.toString()).toBe('zip')
+  await using client = await createTestOriginClient(server)
+  expect((await readArchiveStream(await client.openArchive(archiveRequest(url)))).bytes.toString()).toBe('zip')
   expect(server.requests.length).toBe(2)
 }, 30_000)
 
 test('a 403 with remaining quota is returned as a normal response, not a rate limit', async () => {
-  await using server = await startServer((_request, response) =>
+  await using server = await startRecordingServer((_request, response) =>
     response.writeHead(403, { 'x-ratelimit-remaining': '7' }).end(),
   )
-  await using client = await startClient(server)
-  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(403)
+  await using client = await createTestOriginClient(server)
+  expect((await client.fetchMetadata(metadataRequest(url))).status).toBe(403)
 })
 
 test("one host's rate limit does not affect another host", async () => {
-  await using other = await startServer((_request, response) => response.end('{}'))
-  await using server = await startServer((_request, response) => response.writeHead(429, { 'retry-after': '30' }).end())
-  await using client = await startClient(server, { allowPrivateAddresses: true })
-  await failureOf(client.fetchMetadata(documentRequest(url)))
-  expect((await client.fetchMetadata(documentRequest(`https://localhost:${other.port}/`))).status).toBe(200)
+  await using other = await startRecordingServer((_request, response) => response.end('{}'))
+  await using server = await startRecordingServer((_request, response) =>
+    response.writeHead(429, { 'retry-after': '30' }).end(),
+  )
+  await using client = await createTestOriginClient(server, { allowPrivateAddresses: true })
+  await catchMirrorError(client.fetchMetadata(metadataRequest(url)))
+  expect((await client.fetchMetadata(metadataRequest(`https://localhost:${other.port}/`))).status).toBe(200)
 })
 
 test('Retry-After is read as seconds and in all three date formats of HTTP', () => {
@@ -161,6 +165,6 @@ test('Retry-After values round-trip, and arbitrary or huge text is handled safel
     `Sun, ${'('.repeat(1e6)}`,
     `Sun, ${'a '.repeat(5e5)}`,
   ]) {
-    expect(cpuMs(() => parseRetryAfter(long, now))).toBeLessThan(2_000)
+    expect(measureCpuMs(() => parseRetryAfter(long, now))).toBeLessThan(2_000)
   }
 })

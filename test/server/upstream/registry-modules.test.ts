@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { Discovery } from '../../../src/server/upstream/discovery.ts'
-import type { ModuleSources } from '../../../src/server/upstream/module-source/module-sources.ts'
+import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
+import type { ModuleSourceFetcher } from '../../../src/server/upstream/module-source/module-sources.ts'
 import { RegistryModuleUpstream } from '../../../src/server/upstream/registry/registry-module-upstream.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { parseModuleAddressText } from '../../../src/terraform/protocol/module-address.ts'
@@ -11,7 +11,7 @@ const MODULES = 'https://registry.acme.example/v1/modules/'
 
 test('a module version list with 10 MB of input descriptions is accepted', async () => {
   const client = new MemoryOriginClient()
-  const discovery = new Discovery({
+  const discovery = new ServiceDiscoveryClient({
     hostname: parseHostname('registry.acme.example'),
     client,
     overrides: { 'modules.v1': MODULES },
@@ -24,7 +24,7 @@ test('a module version list with 10 MB of input descriptions is accepted', async
   const root = { inputs: [{ name: 'x', description: 'x'.repeat(10_000_000) }] }
   const body = { modules: [{ versions: [{ version: '1.0.0', root }] }] }
   client.on(`${MODULES}acme/net/aws/versions`, { body })
-  const sources: Pick<ModuleSources, 'open' | 'follow' | 'currentCommit'> = {
+  const sources: Pick<ModuleSourceFetcher, 'open' | 'follow' | 'currentCommit'> = {
     open: () => Promise.reject(new Error('not asked for')),
     follow: () => Promise.reject(new Error('not asked for')),
     currentCommit: () => Promise.reject(new Error('not asked for')),

@@ -1,14 +1,14 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
-import { Discovery } from '../../../src/server/upstream/discovery.ts'
+import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
 import type { OriginClient } from '../../../src/server/upstream/http-client.ts'
 import { createOriginClient } from '../../../src/server/upstream/origin-client.ts'
-import { RegistryUpstream } from '../../../src/server/upstream/registry/registry-upstream.ts'
+import { RegistryProviderUpstream } from '../../../src/server/upstream/registry/registry-upstream.ts'
 import { type Hostname, parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
-import type { PlatformClaim } from '../../../src/terraform/protocol/release-claim.ts'
+import type { PlatformFetchResult } from '../../../src/terraform/protocol/release-claim.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 
 /* Discovery and registry with the real client over real sockets. */
@@ -43,8 +43,8 @@ function connect(hostname: Hostname = HOST) {
   clients.push(client)
   const memory = { get: async () => undefined, set: async () => {} }
   const options = { hostname, client, overrides: {}, memory, freshForMs: 60_000, graceMs: 1500 }
-  const discovery = new Discovery({ ...options, now: Date.now, log: silentLog() })
-  return { discovery, upstream: new RegistryUpstream({ hostname, client, discovery, maxArchiveBytes: 1e9 }) }
+  const discovery = new ServiceDiscoveryClient({ ...options, now: Date.now, log: silentLog() })
+  return { discovery, upstream: new RegistryProviderUpstream({ hostname, client, discovery, maxArchiveBytes: 1e9 }) }
 }
 
 function request() {
@@ -61,7 +61,7 @@ function query(platforms: readonly string[], softDeadline = AbortSignal.timeout(
   }
 }
 
-function name(metadata: PlatformClaim): string {
+function name(metadata: PlatformFetchResult): string {
   return `${formatPlatform(metadata.platform)} ${metadata.kind}`
 }
 

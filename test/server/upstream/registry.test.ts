@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { Discovery } from '../../../src/server/upstream/discovery.ts'
-import { RegistryUpstream } from '../../../src/server/upstream/registry/registry-upstream.ts'
+import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
+import { RegistryProviderUpstream } from '../../../src/server/upstream/registry/registry-upstream.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
-import type { PlatformClaim, ReleaseClaim } from '../../../src/terraform/protocol/release-claim.ts'
-import { failure, hang, MemoryOriginClient } from './memory-origin-client.ts'
+import type { PlatformFetchResult, UnverifiedRelease } from '../../../src/terraform/protocol/release-claim.ts'
+import { createUpstreamError, hangForever, MemoryOriginClient } from './memory-origin-client.ts'
 
 const HOST = parseHostname('registry.acme.example')
 const ADDRESS = parseProviderAddressText('registry.acme.example/acme/widget')
@@ -23,7 +23,7 @@ const COMMON_PLATFORMS = [
 
 function setUp() {
   const client = new MemoryOriginClient()
-  const discovery = new Discovery({
+  const discovery = new ServiceDiscoveryClient({
     hostname: HOST,
     client,
     overrides: { 'providers.v1': 'https://registry.acme.example/v1/providers/' },
@@ -33,7 +33,10 @@ function setUp() {
     now: Date.now,
     log: silentLog(),
   })
-  return { client, upstream: new RegistryUpstream({ hostname: HOST, client, discovery, maxArchiveBytes: 1000 }) }
+  return {
+    client,
+    upstream: new RegistryProviderUpstream({ hostname: HOST, client, discovery, maxArchiveBytes: 1000 }),
+  }
 }
 
 function request(signal = AbortSignal.timeout(10_000)) {
@@ -75,11 +78,11 @@ function publishSums(client: MemoryOriginClient, platforms: readonly string[]) {
   client.on(SIGNATURE, { mediaType: 'application/octet-stream', body: Buffer.from([0x88, 0x00]) })
 }
 
-function kinds(metadata: ReleaseClaim): Record<string, PlatformClaim['kind']> {
+function kinds(metadata: UnverifiedRelease): Record<string, PlatformFetchResult['kind']> {
   return Object.fromEntries(metadata.platforms.map((platform) => [formatPlatform(platform.platform), platform.kind]))
 }
 
-function codes(metadata: ReleaseClaim): Record<string, string> {
+function codes(metadata: UnverifiedRelease): Record<string, string> {
   return Object.fromEntries(
     metadata.platforms.flatMap((entry) =>
       entry.kind === 'failed' ? [[formatPlatform(entry.platform), entry.error.code]] : [],
@@ -279,7 +282,9 @@ describe('fetching release metadata', () => {
     client.on(documentUrl('linux_arm64'), { status: 403, body: '' })
     client.on(documentUrl('linux_386'), { status: 500, body: '' })
     client.on(documentUrl('linux_arm'), { mediaType: 'text/html', body: '<html>' })
-    client.on(documentUrl('darwin_arm64'), () => Promise.reject(failure('UPSTREAM_UNREACHABLE', new URL(PROVIDER))))
+    client.on(documentUrl('darwin_arm64'), () =>
+      Promise.reject(createUpstreamError('UPSTREAM_UNREACHABLE', new URL(PROVIDER))),
+    )
     client.on(documentUrl('darwin_amd64'), { body: downloadDocument(parsePlatform('linux_amd64')) })
     const requested = ['linux_amd64', 'linux_arm64', 'linux_386', 'linux_arm', 'darwin_arm64', 'darwin_amd64']
     const metadata = await upstream.release(query(requested), request())
@@ -331,8 +336,8 @@ describe('fetching release metadata', () => {
     const client = new MemoryOriginClient()
     const memory = { get: async () => undefined, set: async () => {} }
     const options = { hostname: HOST, client, overrides: {}, memory, freshForMs: 1, graceMs: 1 }
-    const discovery = new Discovery({ ...options, now: Date.now, log: silentLog() })
-    const upstream = new RegistryUpstream({ hostname: HOST, client, discovery, maxArchiveBytes: 1 })
+    const discovery = new ServiceDiscoveryClient({ ...options, now: Date.now, log: silentLog() })
+    const upstream = new RegistryProviderUpstream({ hostname: HOST, client, discovery, maxArchiveBytes: 1 })
     await expect(upstream.release(query([]), request())).rejects.toMatchObject({ code: 'NO_PROVIDER_SERVICE' })
     await expect(upstream.versions(ADDRESS, request())).rejects.toMatchObject({ code: 'NO_PROVIDER_SERVICE' })
   })
@@ -369,8 +374,8 @@ describe('platforms that are listed only in SHA256SUMS', () => {
     const softDeadline = new AbortController()
     publish(client, ['linux_amd64', 'openbsd_amd64'])
     publishSums(client, ['linux_amd64', 'openbsd_amd64', 'solaris_amd64'])
-    client.on(documentUrl('darwin_arm64'), hang)
-    client.on(documentUrl('solaris_amd64'), hang)
+    client.on(documentUrl('darwin_arm64'), hangForever)
+    client.on(documentUrl('solaris_amd64'), hangForever)
     const requested = query(['darwin_arm64', 'linux_amd64'], { softDeadline: softDeadline.signal })
     const metadata = upstream.release(requested, request())
     await expect.poll(() => client.count(documentUrl('openbsd_amd64'))).toBe(1)
@@ -417,7 +422,7 @@ describe('deadlines for release metadata', () => {
     const softDeadline = new AbortController()
     const slowSums = Promise.withResolvers<{ body: string }>()
     publish(client, ['linux_amd64'])
-    client.on(documentUrl('darwin_arm64'), hang)
+    client.on(documentUrl('darwin_arm64'), hangForever)
     client.on(SUMS, () => slowSums.promise)
     client.on(SIGNATURE, { body: 'sig' })
     const requested = query(['darwin_arm64', 'linux_amd64'], { softDeadline: softDeadline.signal })
@@ -448,7 +453,7 @@ describe('deadlines for release metadata', () => {
 
   test("the request's own timeout ends a hanging platform before the soft deadline", async () => {
     const { client, upstream } = setUp()
-    client.on(documentUrl('linux_amd64'), hang)
+    client.on(documentUrl('linux_amd64'), hangForever)
     const metadata = await upstream.release(query(['linux_amd64']), request(AbortSignal.timeout(20)))
     expect(codes(metadata)).toEqual({ linux_amd64: 'UPSTREAM_TIMEOUT' })
   })

@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { ReleaseSiteUpstream } from '../../../src/server/upstream/release-site/release-site-upstream.ts'
-import { MAKERS_LISTS } from '../../../src/server/upstream/release-site/version-sources.ts'
-import { PROGRAMS, type Program, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
+import { VENDOR_VERSION_LISTS } from '../../../src/server/upstream/release-site/version-sources.ts'
+import { MIRRORED_PROGRAMS, type MirroredProgram, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
 import { authenticateRelease } from '../../../src/terraform/verify/authenticate-release.ts'
-import { bindClaim, readProgramKeys } from '../../../src/terraform/verify/program-keys.ts'
-import { hasVectors, readVector } from '../../terraform/verify/vectors.ts'
+import { enforceProgramKeysAndNames, readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
+import { hasTestVectors, readTestVectorBytes } from '../../terraform/verify/vectors.ts'
 import { MemoryOriginClient } from './memory-origin-client.ts'
 
 const request = { signal: new AbortController().signal, hops: [] }
@@ -12,7 +12,7 @@ const request = { signal: new AbortController().signal, hops: [] }
 function open(name: ProgramName, files: Record<string, string | Buffer | object>) {
   const client = new MemoryOriginClient()
   for (const [url, body] of Object.entries(files)) client.on(url, { body })
-  const program = PROGRAMS[name]
+  const program = MIRRORED_PROGRAMS[name]
   const { address } = program
   const upstream = new ReleaseSiteUpstream({ program, url: undefined, client, maxArchiveBytes: 1 })
   return {
@@ -43,15 +43,18 @@ describe("the vendors' version lists", () => {
   test('the git login is sent only to a git endpoint, and the list is fetched anonymously if it is rejected', async () => {
     const gitLogin = { user: 'x-access-token', password: 'expired' }
     const client = new MemoryOriginClient()
-      .on(MAKERS_LISTS.terragrunt.url, ({ login }) => ({ status: login ? 401 : 200, body: 'a refs/tags/v1.0.6\n' }))
-      .on(MAKERS_LISTS.tofu.url, { status: 403, body: '' })
-    const list = (program: Program) =>
+      .on(VENDOR_VERSION_LISTS.terragrunt.url, ({ login }) => ({
+        status: login ? 401 : 200,
+        body: 'a refs/tags/v1.0.6\n',
+      }))
+      .on(VENDOR_VERSION_LISTS.tofu.url, { status: 403, body: '' })
+    const list = (program: MirroredProgram) =>
       new ReleaseSiteUpstream({ program, url: undefined, client, gitLogin, maxArchiveBytes: 1 }).versions(
         program.address,
         request,
       )
-    expect((await list(PROGRAMS.terragrunt)).versions).toHaveLength(1)
-    await expect(list(PROGRAMS.tofu)).rejects.toThrow(/firewall.*programs\.tofu\.url/)
+    expect((await list(MIRRORED_PROGRAMS.terragrunt)).versions).toHaveLength(1)
+    await expect(list(MIRRORED_PROGRAMS.tofu)).rejects.toThrow(/firewall.*programs\.tofu\.url/)
     expect(client.requests.map(({ login }) => login)).toEqual([gitLogin, undefined, undefined])
   })
 
@@ -63,17 +66,22 @@ describe("the vendors' version lists", () => {
 })
 
 describe('program releases', () => {
-  test.runIf(hasVectors)("an old Terraform release is verified with HashiCorp's reissued signature", async () => {
+  test.runIf(hasTestVectors)("an old Terraform release is verified with HashiCorp's reissued signature", async () => {
     const name = 'terraform_0.13.1_SHA256SUMS'
     const url = `https://releases.hashicorp.com/terraform/0.13.1/${name}`
-    const read = (suffix: string) => readVector(`signatures/terraform_0.13.1/${name}${suffix}`)
+    const read = (suffix: string) => readTestVectorBytes(`signatures/terraform_0.13.1/${name}${suffix}`)
     const files = {
       [url]: read(''),
       [`${url}.sig`]: read('.348FFC4C.sig'),
       [`${url}.72D7468F.sig`]: read('.72D7468F.sig'),
     }
-    const keys = await readProgramKeys(PROGRAMS.terraform, undefined, '')
-    const release = bindClaim(await open('terraform', files).release('0.13.1'), PROGRAMS.terraform, '0.13.1', keys)
+    const keys = await readProgramSigningKeys(MIRRORED_PROGRAMS.terraform, undefined, '')
+    const release = enforceProgramKeysAndNames(
+      await open('terraform', files).release('0.13.1'),
+      MIRRORED_PROGRAMS.terraform,
+      '0.13.1',
+      keys,
+    )
     const rules = { signatures: 'required', expiredKeys: 'accept', everSigned: false } as const
     const { packages, refused } = await authenticateRelease(release, rules, new Date())
     expect(refused).toEqual([])
@@ -82,18 +90,18 @@ describe('program releases', () => {
     )
     // An import could claim this.
     const relabeled = await authenticateRelease(
-      bindClaim(release, PROGRAMS.terraform, '1.9.8', keys),
+      enforceProgramKeysAndNames(release, MIRRORED_PROGRAMS.terraform, '1.9.8', keys),
       rules,
       new Date(),
     )
     expect([relabeled.packages, relabeled.refused[0]?.error.code]).toEqual([[], 'CHECKSUM_MISSING'])
   })
 
-  test.runIf(hasVectors)(
+  test.runIf(hasTestVectors)(
     'only the zips of an OpenTofu release count as platforms, not its Linux packages',
     async () => {
       const url = 'https://github.com/opentofu/opentofu/releases/download/v1.6.0/tofu_1.6.0_SHA256SUMS'
-      const sums = readVector('signatures/tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS')
+      const sums = readTestVectorBytes('signatures/tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS')
       const { platforms } = await open('tofu', { [url]: sums, [`${url}.gpgsig`]: 'x' }).release('1.6.0')
       expect(platforms).toHaveLength(sums.toString().split('.zip').length - 1)
     },

@@ -2,8 +2,8 @@ import { afterEach, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import { AttemptFailed } from '../../../src/server/upstream/failure.ts'
-import { Retries, type RetryOptions } from '../../../src/server/upstream/retry.ts'
-import { failureOf } from './origin-fixture.ts'
+import { RequestRetrier, type RetryOptions } from '../../../src/server/upstream/retry.ts'
+import { catchMirrorError } from './origin-fixture.ts'
 
 const url = new URL('https://registry.test.example/provider.zip')
 const fields = { host: url.host, upstreamUrl: url.href }
@@ -13,8 +13,8 @@ afterEach(() => {
   vi.restoreAllMocks()
 })
 
-function createRetries(options: Partial<RetryOptions>): Retries {
-  return new Retries({
+function createRetries(options: Partial<RetryOptions>): RequestRetrier {
+  return new RequestRetrier({
     url,
     signal: new AbortController().signal,
     retries: 2,
@@ -42,7 +42,7 @@ test.each([
   ['the number of retries, if persistMs is shorter', { persistMs: 1_000 }, 3],
 ])('attempts that keep failing end after %s', async (_name, options, attempts) => {
   const attempt = createFailingAttempts()
-  expect(await failureOf(createRetries(options).run(attempt))).toBe(unreachable)
+  expect(await catchMirrorError(createRetries(options).run(attempt))).toBe(unreachable)
   expect(attempt).toHaveBeenCalledTimes(attempts)
 })
 
@@ -58,6 +58,6 @@ test('the abort signal ends the retries for an unreachable upstream', async () =
       retried: () => attempt.mock.calls.length === 5 && stop.abort(stopping),
     },
   })
-  expect(await failureOf(retries.run(attempt))).toBe(stopping)
+  expect(await catchMirrorError(retries.run(attempt))).toBe(stopping)
   expect(attempt).toHaveBeenCalledTimes(5)
 })

@@ -1,8 +1,8 @@
-import type { HashCase, ProtocolCase } from './recorded-cases.ts'
-import type { Stage } from './stage.ts'
+import type { RecordedHashCase, RecordedProtocolCase } from './recorded-cases.ts'
+import type { ValidatingMirrorSetup } from './stage.ts'
 
 /** What one recorded case requires of the mirror. */
-export interface CaseRow<Recorded> {
+export interface RecordedCaseCheck<Recorded> {
   /** Its name in the recording. */
   readonly name: string
   /** The recorded outcome. */
@@ -16,8 +16,8 @@ export interface CaseRow<Recorded> {
   /** The property of the mirror's responses that is checked. Used in the test title. */
   readonly guarantee: string
   /** Reproduces the case at the origin, and checks what a client gets from the mirror. */
-  readonly check: (setup: Stage, recorded: Recorded) => Promise<unknown>
+  readonly check: (setup: ValidatingMirrorSetup, recorded: Recorded) => Promise<unknown>
 }
 
-export type HashRow = CaseRow<HashCase>
-export type ProtocolRow = CaseRow<ProtocolCase>
+export type HashCaseCheck = RecordedCaseCheck<RecordedHashCase>
+export type ProtocolCaseCheck = RecordedCaseCheck<RecordedProtocolCase>

@@ -1,11 +1,18 @@
 import { expect } from 'vitest'
-import type { JsonDocument } from '../../fixtures/origin/release.ts'
-import type { ProtocolRow } from './case.ts'
-import type { ProtocolCase } from './recorded-cases.ts'
-import { LENIENT_HOST, PLATFORM, type Stage, VERSION, withDocument, zipHash } from './stage.ts'
+import type { JsonResponseBody } from '../../fixtures/origin/release.ts'
+import type { ProtocolCaseCheck } from './case.ts'
+import type { RecordedProtocolCase } from './recorded-cases.ts'
+import {
+  computeZhHash,
+  DEFAULT_TEST_PLATFORM,
+  DEFAULT_TEST_VERSION,
+  overrideDownloadMetadata,
+  SIGNATURE_OPTIONAL_HOST,
+  type ValidatingMirrorSetup,
+} from './stage.ts'
 
 /** Cases about the contents of `index.json` and `VERSION.json`. */
-export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
+export const METADATA_CASE_CHECKS: readonly ProtocolCaseCheck[] = [
   {
     name: 'platform_missing',
     client: 'fails',
@@ -34,19 +41,19 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
     stance: 'avoided',
     guarantee: 'null hashes and platforms without any digest are left out of VERSION.json',
     check: async (setup) => {
-      const provider = `${LENIENT_HOST}/documents/hashes_null`
-      const nulls = { packages: { [PLATFORM]: { hashes: null } }, signing_keys: null }
+      const provider = `${SIGNATURE_OPTIONAL_HOST}/documents/hashes_null`
+      const nulls = { packages: { [DEFAULT_TEST_PLATFORM]: { hashes: null } }, signing_keys: null }
       const release = await setup.publish({
         provider,
         key: null,
         document: (document, platform) =>
-          platform === PLATFORM
+          platform === DEFAULT_TEST_PLATFORM
             ? { ...document, ...nulls }
             : { ...document, ...nulls, shasum: null, shasums_url: null, packages: null },
       })
       const listed = await setup.packages(provider)
-      expect(Object.keys(listed)).toEqual([PLATFORM])
-      expect(listed[PLATFORM]?.hashes).toEqual([`zh:${release.package(PLATFORM).sha256}`])
+      expect(Object.keys(listed)).toEqual([DEFAULT_TEST_PLATFORM])
+      expect(listed[DEFAULT_TEST_PLATFORM]?.hashes).toEqual([`zh:${release.package(DEFAULT_TEST_PLATFORM).sha256}`])
     },
   },
   {
@@ -56,8 +63,11 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
     guarantee: "unknown keys in the origin's metadata are not forwarded",
     check: async (setup) => {
       const provider = 'documents/extra_keys'
-      await setup.publish({ provider, ...withDocument({ extra: { key: 1 }, url: 'x', hashes: ['h1:x'] }) })
-      using _ = setup.origin.fault({ kind: 'versions', provider }, { body: listOf([{ version: VERSION, extra: [1] }]) })
+      await setup.publish({ provider, ...overrideDownloadMetadata({ extra: { key: 1 }, url: 'x', hashes: ['h1:x'] }) })
+      using _ = setup.origin.fault(
+        { kind: 'versions', provider },
+        { body: listOf([{ version: DEFAULT_TEST_VERSION, extra: [1] }]) },
+      )
       // The schema rejects other keys.
       await setup.install(provider)
     },
@@ -68,7 +78,12 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
     stance: 'avoided',
     guarantee: 'index.json omits invalid versions and keeps the valid ones',
     check: (setup, recorded) =>
-      expectListed(setup, recorded, ['v1.1.0', VERSION, 'latest', '', '1.2.3.4', ' 1.3.0', '1.4.0-'], [VERSION]),
+      expectListed(
+        setup,
+        recorded,
+        ['v1.1.0', DEFAULT_TEST_VERSION, 'latest', '', '1.2.3.4', ' 1.3.0', '1.4.0-'],
+        [DEFAULT_TEST_VERSION],
+      ),
   },
   {
     name: 'index_only_v',
@@ -87,7 +102,7 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
       const provider = 'documents/index_two_part-served'
       const release = await setup.publish({ provider, version: '1.1' })
       const archive = await setup.install(provider, '1.1.0')
-      expect(zipHash(archive.body)).toBe(`zh:${release.package(PLATFORM).sha256}`)
+      expect(computeZhHash(archive.body)).toBe(`zh:${release.package(DEFAULT_TEST_PLATFORM).sha256}`)
     },
   },
   {
@@ -105,7 +120,7 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
       // The h1 of the installed archive may appear between two responses.
       await expect.poll(async () => (await literal()).body.equals((await encoded()).body)).toBe(true)
       const all = await Promise.all(['1.1.0', '1.1.0+b1', '1.1.0+b2'].map((each) => setup.packages(provider, each)))
-      expect(new Set(all.map((listed) => listed[PLATFORM]?.hashes[0])).size).toBe(3)
+      expect(new Set(all.map((listed) => listed[DEFAULT_TEST_PLATFORM]?.hashes[0])).size).toBe(3)
     },
   },
   {
@@ -132,9 +147,9 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
     stance: 'avoided',
     guarantee: 'index.json maps each version to an empty object, never to null',
     check: async (setup, recorded) => {
-      await expectListed(setup, recorded, [VERSION], [VERSION])
+      await expectListed(setup, recorded, [DEFAULT_TEST_VERSION], [DEFAULT_TEST_VERSION])
       const response = await setup.mirror.index(`documents/${recorded.case}`)
-      expect(response.body.toString()).toBe(`{"versions":{"${VERSION}":{}}}`)
+      expect(response.body.toString()).toBe(`{"versions":{"${DEFAULT_TEST_VERSION}":{}}}`)
     },
   },
   {
@@ -166,8 +181,8 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
 
 /** Expects the mirror to list exactly `listed`, in order, when the origin lists `spellings`. */
 async function expectListed(
-  setup: Stage,
-  recorded: ProtocolCase,
+  setup: ValidatingMirrorSetup,
+  recorded: RecordedProtocolCase,
   spellings: readonly string[],
   listed: readonly string[],
 ): Promise<void> {
@@ -180,10 +195,10 @@ async function expectListed(
   expect(await setup.versions(provider)).toEqual(listed)
 }
 
-function listOf(versions: readonly JsonDocument[]): string {
+function listOf(versions: readonly JsonResponseBody[]): string {
   return JSON.stringify({ versions })
 }
 
-function jsonBody(document: JsonDocument) {
+function jsonBody(document: JsonResponseBody) {
   return { status: 200, contentType: 'application/json', body: JSON.stringify(document) }
 }

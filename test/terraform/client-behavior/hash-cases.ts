@@ -1,12 +1,12 @@
 import { expect } from 'vitest'
-import type { HashRow } from './case.ts'
-import { type HashCase, readRecordedCases } from './recorded-cases.ts'
-import { PLATFORM, recordedZip, type Stage, zipHash } from './stage.ts'
+import type { HashCaseCheck } from './case.ts'
+import { type RecordedHashCase, readRecordedClientBehavior } from './recorded-cases.ts'
+import { computeZhHash, DEFAULT_TEST_PLATFORM, getRecordedCaseZip, type ValidatingMirrorSetup } from './stage.ts'
 
 /** The origin publishes the same zips that the cases were recorded with. */
 
 /** Cases about `hashes` in `VERSION.json`. */
-export const HASH_ROWS: readonly HashRow[] = [
+export const HASH_CASE_CHECKS: readonly HashCaseCheck[] = [
   {
     name: 'nohashes',
     client: 'installs',
@@ -171,26 +171,26 @@ interface ListedHashes {
  * `forwarded` before the download, and the zh and the computed h1 afterward.
  */
 async function expectCorrectHashes(
-  setup: Stage,
-  recorded: HashCase,
+  setup: ValidatingMirrorSetup,
+  recorded: RecordedHashCase,
   declared: readonly string[] | null | undefined,
   forwarded: readonly string[] = [],
 ): Promise<ListedHashes> {
   const provider = `hashes/${recorded.case}`
   const release = await setup.publish({
     provider,
-    platforms: [PLATFORM],
-    archive: () => recordedZip(recorded.archive),
+    platforms: [DEFAULT_TEST_PLATFORM],
+    archive: () => getRecordedCaseZip(recorded.archive),
     document: (document) => ({
       ...document,
-      ...(declared === undefined ? {} : { packages: { [PLATFORM]: { hashes: declared } } }),
+      ...(declared === undefined ? {} : { packages: { [DEFAULT_TEST_PLATFORM]: { hashes: declared } } }),
     }),
   })
-  const published = await release.package(PLATFORM).bytes()
+  const published = await release.package(DEFAULT_TEST_PLATFORM).bytes()
   const before = await listedHashes(setup, provider)
-  expect(before).toEqual([zipHash(published), ...forwarded])
+  expect(before).toEqual([computeZhHash(published), ...forwarded])
   expect((await setup.install(provider)).body.equals(published)).toBe(true)
-  const after = [zipHash(published), ...contentHashes(recorded.archive)]
+  const after = [computeZhHash(published), ...contentHashes(recorded.archive)]
   await expect.poll(() => listedHashes(setup, provider)).toEqual(after)
   return { before, after }
 }
@@ -198,14 +198,17 @@ async function expectCorrectHashes(
 /** The h1 hashes of a zip, from the cases that list only h1: over all entries, then over files if that differs. */
 function contentHashes(archive: string): string[] {
   const h1OnlyCases = ['h1', 'order', 'withdir_all', 'withdir_files']
-  const cases = readRecordedCases().hashCases.filter(
+  const cases = readRecordedClientBehavior().hashCases.filter(
     (each) => each.archive === archive && h1OnlyCases.includes(each.case),
   )
   const inOrder = cases.toSorted((a, b) => (a.case < b.case ? -1 : 1))
   return inOrder.flatMap(({ mirror_hashes }) => mirror_hashes ?? [])
 }
 
-async function expectBothContentHashes(setup: Stage, recorded: HashCase): Promise<readonly string[]> {
+async function expectBothContentHashes(
+  setup: ValidatingMirrorSetup,
+  recorded: RecordedHashCase,
+): Promise<readonly string[]> {
   const { before, after } = await expectCorrectHashes(setup, recorded, undefined)
   expect(before).toHaveLength(1)
   expect(after).toHaveLength(3)
@@ -213,16 +216,16 @@ async function expectBothContentHashes(setup: Stage, recorded: HashCase): Promis
   return after
 }
 
-async function expectLockedHashListed(setup: Stage, recorded: HashCase): Promise<void> {
+async function expectLockedHashListed(setup: ValidatingMirrorSetup, recorded: RecordedHashCase): Promise<void> {
   const { after } = await expectCorrectHashes(setup, recorded, undefined)
   expect(recorded.preexisting_lock_hashes).toHaveLength(1)
   expect(after).toEqual(expect.arrayContaining([...recorded.preexisting_lock_hashes]))
 }
 
-async function listedHashes(setup: Stage, provider: string): Promise<readonly string[]> {
-  return (await setup.packages(provider))[PLATFORM]?.hashes ?? []
+async function listedHashes(setup: ValidatingMirrorSetup, provider: string): Promise<readonly string[]> {
+  return (await setup.packages(provider))[DEFAULT_TEST_PLATFORM]?.hashes ?? []
 }
 
-function h1Of({ mirror_hashes }: HashCase): string[] {
+function h1Of({ mirror_hashes }: RecordedHashCase): string[] {
   return (mirror_hashes ?? []).filter((hash) => hash.startsWith('h1:'))
 }

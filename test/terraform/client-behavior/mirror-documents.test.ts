@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { Answer } from '../../fixtures/mirror-fixture.ts'
-import { IndexDocument, readDocument, VersionDocument } from './mirror-documents.ts'
+import type { TestMirrorResponse } from '../../fixtures/mirror-fixture.ts'
+import { parseStrictJsonResponse, strictIndexJsonSchema, strictVersionJsonSchema } from './mirror-documents.ts'
 
 const ZH = `zh:${'3fede5bab6917f14'.repeat(4)}`
 const H1 = 'h1:nycQfQFz1IaRI3NxUbFf3cVwlSJbJyQVTnA2etP7E9I='
@@ -10,7 +10,7 @@ function entry(changes: Record<string, unknown>): unknown {
   return { archives: { linux_amd64: { url, hashes: [ZH], ...changes } } }
 }
 
-function response(body: Buffer | string, headers: Record<string, string> = {}, status = 200): Answer {
+function response(body: Buffer | string, headers: Record<string, string> = {}, status = 200): TestMirrorResponse {
   const bytes = Buffer.from(body)
   const whole = { 'content-type': 'application/json', 'content-length': String(bytes.length), ...headers }
   return { status, headers: whole, body: bytes, json: () => JSON.parse(bytes.toString()) }
@@ -20,7 +20,7 @@ describe('the strict test schema for index.json', () => {
   it.each([{}, { '1.0.0': {}, '1.0.0+b.1': {}, '1.0.0-rc.1': {}, '0.0.1-0a.-': {} }])(
     'accepts an index.json with the versions %j',
     (versions) => {
-      expect(IndexDocument.safeParse({ versions }).success).toBe(true)
+      expect(strictIndexJsonSchema.safeParse({ versions }).success).toBe(true)
     },
   )
 
@@ -39,12 +39,12 @@ describe('the strict test schema for index.json', () => {
     { '1.0.0': [] },
     { '1.0.0': { protocols: [] } },
   ])('rejects an index.json with the versions %j', (versions) => {
-    expect(IndexDocument.safeParse({ versions }).success).toBe(false)
+    expect(strictIndexJsonSchema.safeParse({ versions }).success).toBe(false)
   })
 
   it('rejects an index.json with unknown keys or without versions', () => {
     for (const document of [{}, { versions: {}, id: 'x' }, { Versions: {} }, [], null]) {
-      expect(IndexDocument.safeParse(document).success).toBe(false)
+      expect(strictIndexJsonSchema.safeParse(document).success).toBe(false)
     }
   })
 })
@@ -53,7 +53,7 @@ describe('the strict test schema for VERSION.json', () => {
   it.each([{ archives: {} }, entry({}), entry({ hashes: [ZH, H1] }), entry({ url: '1.0.0%2Bb/b%C3%BCcher.zip' })])(
     'accepts the VERSION.json %j',
     (document) => {
-      expect(VersionDocument.safeParse(document).success).toBe(true)
+      expect(strictVersionJsonSchema.safeParse(document).success).toBe(true)
     },
   )
 
@@ -62,7 +62,7 @@ describe('the strict test schema for VERSION.json', () => {
   it.each([...lists, ...hashes.map((hash) => [ZH, hash]), ...hashes.map((hash) => [hash])])(
     'rejects a VERSION.json with the hashes %j',
     (list) => {
-      expect(VersionDocument.safeParse(entry({ hashes: list })).success).toBe(false)
+      expect(strictVersionJsonSchema.safeParse(entry({ hashes: list })).success).toBe(false)
     },
   )
 
@@ -89,7 +89,7 @@ describe('the strict test schema for VERSION.json', () => {
     null,
     undefined,
   ])('rejects a VERSION.json with the archive URL %j', (each) => {
-    expect(VersionDocument.safeParse(entry({ url: each })).success).toBe(false)
+    expect(strictVersionJsonSchema.safeParse(entry({ url: each })).success).toBe(false)
   })
 
   it.each([
@@ -103,13 +103,15 @@ describe('the strict test schema for VERSION.json', () => {
     { archives: {}, signed: true },
     entry({ filename: 'x' }),
   ])('rejects the VERSION.json %j', (document) => {
-    expect(VersionDocument.safeParse(document).success).toBe(false)
+    expect(strictVersionJsonSchema.safeParse(document).success).toBe(false)
   })
 })
 
 describe('parseStrictJsonResponse', () => {
   it('returns the parsed body of a valid response', () => {
-    expect(readDocument(response('{"versions":{"1.0.0":{}}}'), IndexDocument)).toEqual({ versions: { '1.0.0': {} } })
+    expect(parseStrictJsonResponse(response('{"versions":{"1.0.0":{}}}'), strictIndexJsonSchema)).toEqual({
+      versions: { '1.0.0': {} },
+    })
   })
 
   it.each([
@@ -125,6 +127,6 @@ describe('parseStrictJsonResponse', () => {
     ['a duplicate key', response('{"versions":{"1.0.0":{},"1.0.0":{}}}')],
     ['a body of the wrong schema', response('{"archives":{}}')],
   ])('rejects a metadata response with %s', (_what, each) => {
-    expect(() => readDocument(each, IndexDocument)).toThrow()
+    expect(() => parseStrictJsonResponse(each, strictIndexJsonSchema)).toThrow()
   })
 })

@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
 import { z } from 'zod'
-import type { Answer } from '../../fixtures/mirror-fixture.ts'
+import type { TestMirrorResponse } from '../../fixtures/mirror-fixture.ts'
 
 /**
  * The forms of `index.json` and `VERSION.json` that every client reads correctly, based on observed client behavior.
@@ -19,7 +19,7 @@ const CANONICAL_VERSION =
  * Clients fail if `versions` is an array, or a version's value is a string. They tolerate null in both places, and
  * ignore other keys and letter cases. The schema allows only this key, with an empty object for each version.
  */
-export const IndexDocument = z.strictObject({
+export const strictIndexJsonSchema = z.strictObject({
   versions: z.record(z.string().regex(CANONICAL_VERSION), z.strictObject({})),
 })
 
@@ -42,7 +42,7 @@ const hashesSchema = z
  * mangle queries and reserved characters. The schema allows only a path below `VERSION.json`, with unreserved
  * characters and canonical percent-encoding.
  */
-export const RelativeUrl = z.string().refine((url) => url.split('/').every(isPlainSegment), {
+export const relativeUrlSchema = z.string().refine((url) => url.split('/').every(isPlainSegment), {
   error: 'not a relative URL of unreserved characters',
 })
 
@@ -60,10 +60,10 @@ function isPlainSegment(segment: string): boolean {
  * A null entry crashes the client. A platform without a key is "not supported", so keys must be Go's lower-case names,
  * joined by one underscore. `archives` may be empty.
  */
-export const VersionDocument = z.strictObject({
+export const strictVersionJsonSchema = z.strictObject({
   archives: z.record(
     z.string().regex(/^[a-z0-9]{1,32}_[a-z0-9]{1,32}$/),
-    z.strictObject({ url: RelativeUrl, hashes: hashesSchema }),
+    z.strictObject({ url: relativeUrlSchema, hashes: hashesSchema }),
   ),
 })
 
@@ -71,7 +71,10 @@ export const VersionDocument = z.strictObject({
  * Asserts what clients require: status 200, `application/json`, the exact length, no content encoding, valid UTF-8
  * without a byte order mark, one JSON value, and no duplicate keys.
  */
-export function readDocument<Schema extends z.ZodType>(response: Answer, schema: Schema): z.output<Schema> {
+export function parseStrictJsonResponse<Schema extends z.ZodType>(
+  response: TestMirrorResponse,
+  schema: Schema,
+): z.output<Schema> {
   expect(response.status, response.body.toString()).toBe(200)
   expect(response.headers['content-type']).toBe('application/json')
   expect(response.headers['content-length']).toBe(String(response.body.length))

@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import type { JsonDocument, Publication } from '../../fixtures/origin/release.ts'
+import type { JsonResponseBody, PublishProviderOptions } from '../../fixtures/origin/release.ts'
 
 /** A generated provider, with a mix of valid and malformed metadata. */
 export interface RandomProvider {
@@ -15,11 +15,11 @@ export interface RandomRelease {
   /** The version as the origin spells it, which clients may not accept. */
   readonly spelling: string
   readonly platforms: readonly string[]
-  readonly mutations: Readonly<Record<string, Oddity>>
-  readonly filename: NonNullable<Publication['filename']>
+  readonly mutations: Readonly<Record<string, DownloadMetadataMutation>>
+  readonly filename: NonNullable<PublishProviderOptions['filename']>
 }
 
-export type Oddity = (document: JsonDocument, platform: string) => JsonDocument
+export type DownloadMetadataMutation = (document: JsonResponseBody, platform: string) => JsonResponseBody
 
 const PLATFORMS = ['linux_amd64', 'darwin_arm64', 'windows_386', 'js_wasm']
 const DIGEST = 'c0ffee'.repeat(10).padEnd(64, '0')
@@ -61,36 +61,36 @@ const declaredHashes = fc.constantFrom<unknown>(
   { hashes: [`zh:${DIGEST}`, H1] },
   { hashes: ['h1:AAAA', 'h1:', 'zh:abc'] },
 )
-const mutation: fc.Arbitrary<Oddity> = fc.oneof(
-  fc.constant<Oddity>((document) => document),
-  fc.constant<Oddity>((document) => document),
+const mutation: fc.Arbitrary<DownloadMetadataMutation> = fc.oneof(
+  fc.constant<DownloadMetadataMutation>((document) => document),
+  fc.constant<DownloadMetadataMutation>((document) => document),
   declaredHashes.map(
-    (each): Oddity =>
+    (each): DownloadMetadataMutation =>
       (document, platform) => ({ ...document, packages: { [platform]: each } }),
   ),
   fc.constantFrom<unknown>(null, '', 'abc', DIGEST, 7).map(
-    (shasum): Oddity =>
+    (shasum): DownloadMetadataMutation =>
       (document) => ({ ...document, shasum }),
   ),
-  fc.constant<Oddity>((document) => ({ ...document, shasum: String(document.shasum).toUpperCase() })),
+  fc.constant<DownloadMetadataMutation>((document) => ({ ...document, shasum: String(document.shasum).toUpperCase() })),
   fc.constantFrom('?token=a%2Bb&x=1', '#part').map(
-    (rest): Oddity =>
+    (rest): DownloadMetadataMutation =>
       (document) => ({ ...document, download_url: `${document.download_url}${rest}` }),
   ),
   fc.constantFrom<unknown>('', '/', 'a/b.zip', 7, 'foreign.zip').map(
-    (filename): Oddity =>
+    (filename): DownloadMetadataMutation =>
       (document) => ({ ...document, filename }),
   ),
   fc.constantFrom<unknown>('', 'ftp://x/y', null, 7).map(
-    (url): Oddity =>
+    (url): DownloadMetadataMutation =>
       (document) => ({ ...document, download_url: url }),
   ),
   fc.constantFrom<unknown>('', null, 'https://').map(
-    (url): Oddity =>
+    (url): DownloadMetadataMutation =>
       (document) => ({ ...document, shasums_url: url }),
   ),
   fc.dictionary(fc.constantFrom('hashes', 'url', 'archives', 'versions', '__proto__'), fc.jsonValue()).map(
-    (extra): Oddity =>
+    (extra): DownloadMetadataMutation =>
       (document) => ({ ...document, ...extra }),
   ),
 )
@@ -147,7 +147,7 @@ function listOf(releases: readonly RandomRelease[]): fc.Arbitrary<unknown[]> {
     .chain((lists) => fc.shuffledSubarray(lists.flat(), { minLength: 1 }))
 }
 
-export const randomProvider: fc.Arbitrary<RandomProvider> = fc
+export const providerArbitrary: fc.Arbitrary<RandomProvider> = fc
   .record({
     namespace: names,
     type: names,

@@ -1,12 +1,12 @@
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Answer, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { canonicalVersion } from '../registry-data/client-rules.ts'
-import { IndexDocument, readDocument, VersionDocument } from './mirror-documents.ts'
-import { type RandomProvider, randomProvider } from './random-origin.ts'
-import { DownloadDocument, VersionsDocument } from './registry-documents.ts'
-import { zipHash } from './stage.ts'
+import { toCanonicalVersion } from '../registry-data/client-rules.ts'
+import { parseStrictJsonResponse, strictIndexJsonSchema, strictVersionJsonSchema } from './mirror-documents.ts'
+import { providerArbitrary, type RandomProvider } from './random-origin.ts'
+import { strictDownloadMetadataSchema, strictVersionListSchema } from './registry-documents.ts'
+import { computeZhHash } from './stage.ts'
 
 const STRICT_HOST = 'registry.example.test'
 const LENIENT_HOST = 'other.example.test'
@@ -30,7 +30,7 @@ const seen = { versions: 0, packages: 0, h1: 0, emptyDocuments: 0, refusals: 0, 
 
 test('the mirror serves metadata that all clients can read, even for randomly malformed origins', async () => {
   let run = 0
-  const property = fc.asyncProperty(randomProvider, async (random) => {
+  const property = fc.asyncProperty(providerArbitrary, async (random) => {
     await expectValidMetadata({ ...random, namespace: `${random.namespace}-${++run}` })
   })
   await fc.assert(property, { seed: 11_040, numRuns: 20 })
@@ -41,7 +41,7 @@ test('an address with a plus sign gets 404 for index.json, and an empty VERSION.
   for (const path of [`${STRICT_HOST}/ac+me/widget`, `${STRICT_HOST}/acme/wid%2Bget`, `${STRICT_HOST}/+/+`]) {
     expect((await mirror.request(`/providers/${path}/index.json`)).status).toBe(404)
     const response = await mirror.request(`/providers/${path}/1.0.0.json`)
-    expect(readDocument(response, VersionDocument)).toEqual({ archives: {} })
+    expect(parseStrictJsonResponse(response, strictVersionJsonSchema)).toEqual({ archives: {} })
   }
 })
 
@@ -52,9 +52,11 @@ async function expectValidMetadata(random: RandomProvider): Promise<void> {
   using _ = origin.fault({ kind: 'versions', provider: provider.replace(`${STRICT_HOST}/`, '') }, { body })
 
   const base = `/providers/${provider.split('/').map(encodeURIComponent).join('/')}`
-  const listed = Object.keys(readDocument(await mirror.request(`${base}/index.json`), IndexDocument).versions)
+  const listed = Object.keys(
+    parseStrictJsonResponse(await mirror.request(`${base}/index.json`), strictIndexJsonSchema).versions,
+  )
   seen.versions += listed.length
-  const { versions } = readDocument(await mirror.request(`/v1${base}/versions`), VersionsDocument)
+  const { versions } = parseStrictJsonResponse(await mirror.request(`/v1${base}/versions`), strictVersionListSchema)
   expect(versions.map(({ version }) => version)).toEqual(listed)
   const known = new Set([...listed, ...[...published.keys()].map((key) => key.split(' ')[0] ?? '')])
   const read = async (version: string): Promise<void> => {
@@ -87,7 +89,7 @@ async function publish(random: RandomProvider, provider: string): Promise<Map<st
       document: (document, platform) => mutations[platform]?.(document, platform) ?? document,
     })
     for (const { platform, sha256 } of release.packages) {
-      const key = `${canonicalVersion(spelling)} ${platform}`
+      const key = `${toCanonicalVersion(spelling)} ${platform}`
       published.set(key, [...(published.get(key) ?? []), `zh:${sha256}`])
     }
   }
@@ -102,9 +104,10 @@ async function expectGoodDownload(path: string, zh: string): Promise<void> {
     expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
     return
   }
-  const document = readDocument(response, DownloadDocument)
+  const document = parseStrictJsonResponse(response, strictDownloadMetadataSchema)
   seen.downloads += 1
-  const get = (link: string): Promise<Answer> => mirror.request(new URL(link, new URL(path, mirror.url)).pathname)
+  const get = (link: string): Promise<TestMirrorResponse> =>
+    mirror.request(new URL(link, new URL(path, mirror.url)).pathname)
   // The network mirror protocol has already covered the download of archives.
   expect(document.download_url).toMatch(/^\.\.\/\.\.\/archives\//)
   if (document.shasums_url === undefined) return
@@ -114,17 +117,17 @@ async function expectGoodDownload(path: string, zh: string): Promise<void> {
   if (signature) expect(signature.status).toBe(200)
 }
 
-type Packages = ReturnType<typeof VersionDocument.parse>['archives']
+type Packages = ReturnType<typeof strictVersionJsonSchema.parse>['archives']
 
 /** Returns no packages if no platform could be verified, and checks the error in that case. */
-function readPackages(response: Answer): Packages {
+function readPackages(response: TestMirrorResponse): Packages {
   if (response.status !== 200) {
     seen.refusals += 1
     expect([response.status, response.headers['content-type']]).toEqual([502, 'application/json'])
     expect(response.json().code).toMatch(/^(CHECKSUM|SIGNATURE|UPSTREAM_INVALID)/)
     return {}
   }
-  const { archives } = readDocument(response, VersionDocument)
+  const { archives } = parseStrictJsonResponse(response, strictVersionJsonSchema)
   const packages = Object.values(archives)
   seen.packages += packages.length
   seen.h1 += packages.filter(({ hashes }) => hashes.length > 1).length
@@ -142,7 +145,7 @@ async function expectFirstArchive(document: string, archives: Packages): Promise
   if (listed === undefined) return
   const response = await mirror.request(new URL(listed.url, new URL(document, mirror.url)).pathname)
   if (response.status === 200) {
-    expect(zipHash(response.body)).toBe(listed.hashes[0])
+    expect(computeZhHash(response.body)).toBe(listed.hashes[0])
     seen.archives += 1
   } else expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
 }

@@ -1,28 +1,28 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { describeVectors } from '../protocol/vectors.ts'
-import { DOCUMENT_ROWS } from './document-cases.ts'
-import { HASH_ROWS } from './hash-cases.ts'
-import { VersionDocument } from './mirror-documents.ts'
-import { type RecordedCases, readRecordedCases } from './recorded-cases.ts'
-import { openStage, type Stage } from './stage.ts'
-import { STATUS_ROWS } from './status-cases.ts'
-import { URL_ROWS } from './url-cases.ts'
+import { describeWithTestVectors } from '../protocol/vectors.ts'
+import { METADATA_CASE_CHECKS } from './document-cases.ts'
+import { HASH_CASE_CHECKS } from './hash-cases.ts'
+import { strictVersionJsonSchema } from './mirror-documents.ts'
+import { type RecordedClientBehavior, readRecordedClientBehavior } from './recorded-cases.ts'
+import { startValidatingMirrorSetup, type ValidatingMirrorSetup } from './stage.ts'
+import { HTTP_STATUS_CASE_CHECKS } from './status-cases.ts'
+import { URL_CASE_CHECKS } from './url-cases.ts'
 
 /**
  * Each recorded case shows how the real client reacts to a mirror's response. These tests reproduce it at the origin of
  * a running mirror, and check that the mirror either responds in that form or avoids it.
  */
 
-const hashRows = [...HASH_ROWS, ...URL_ROWS]
-const protocolRows = [...STATUS_ROWS, ...DOCUMENT_ROWS]
+const hashRows = [...HASH_CASE_CHECKS, ...URL_CASE_CHECKS]
+const protocolRows = [...HTTP_STATUS_CASE_CHECKS, ...METADATA_CASE_CHECKS]
 
-describeVectors('the recorded behavior of Terraform 1.11.4', () => {
-  let recorded: RecordedCases
-  let setup: Stage
+describeWithTestVectors('the recorded behavior of Terraform 1.11.4', () => {
+  let recorded: RecordedClientBehavior
+  let setup: ValidatingMirrorSetup
 
   beforeAll(async () => {
-    recorded = readRecordedCases()
-    setup = await openStage()
+    recorded = readRecordedClientBehavior()
+    setup = await startValidatingMirrorSetup()
   })
   afterAll(() => setup[Symbol.asyncDispose]())
 
@@ -43,7 +43,7 @@ describeVectors('the recorded behavior of Terraform 1.11.4', () => {
 
   test('the schema accepts only the recorded hash lists that every client verifies correctly', () => {
     const accepted = recorded.hashCases.filter(({ mirror_hashes: hashes }) => {
-      return VersionDocument.safeParse({ archives: { linux_amd64: { url: 'x.zip', hashes } } }).success
+      return strictVersionJsonSchema.safeParse({ archives: { linux_amd64: { url: 'x.zip', hashes } } }).success
     })
     expect(accepted.map((each) => each.case)).toEqual(['zh', 'withdir_zh', 'withdir_lockfiles_zh'])
   })

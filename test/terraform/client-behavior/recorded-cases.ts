@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { readJsonVector } from '../protocol/vectors.ts'
+import { readJsonTestVector } from '../protocol/vectors.ts'
 
 /** `vectors/client-behaviour` records how Terraform 1.11.4 reacted to valid and invalid network mirror responses. */
 
@@ -23,16 +23,16 @@ const recordingSchema = z.object({
 })
 
 /** A case about hashes, URLs and media types, with the response that the client got. */
-export type HashCase = z.output<typeof hashCaseSchema>
+export type RecordedHashCase = z.output<typeof hashCaseSchema>
 /** A case about statuses, versions and the like: its name, exit code and requests. */
-export type ProtocolCase = z.output<typeof protocolCaseSchema>
+export type RecordedProtocolCase = z.output<typeof protocolCaseSchema>
 
-export interface RecordedCases {
-  readonly hashCases: readonly HashCase[]
-  readonly protocolCases: readonly ProtocolCase[]
+export interface RecordedClientBehavior {
+  readonly hashCases: readonly RecordedHashCase[]
+  readonly protocolCases: readonly RecordedProtocolCase[]
 }
 
-export function readRecordedCases(): RecordedCases {
-  const recorded = recordingSchema.parse(readJsonVector('client-behaviour/terraform-1.11.4-network-mirror.json'))
+export function readRecordedClientBehavior(): RecordedClientBehavior {
+  const recorded = recordingSchema.parse(readJsonTestVector('client-behaviour/terraform-1.11.4-network-mirror.json'))
   return { hashCases: recorded.hash_and_url_cases, protocolCases: recorded.protocol_cases }
 }

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { RelativeUrl } from './mirror-documents.ts'
+import { relativeUrlSchema } from './mirror-documents.ts'
 
 /**
  * The forms of a provider registry's `versions` and `download` responses that every client reads correctly, without
@@ -9,7 +9,7 @@ import { RelativeUrl } from './mirror-documents.ts'
 const platformPartSchema = z.string().regex(/^[a-z0-9]{1,32}$/)
 
 /** One version that does not parse fails the whole provider. Protocols and warnings are text. */
-export const VersionsDocument = z.strictObject({
+export const strictVersionListSchema = z.strictObject({
   versions: z.array(
     z.strictObject({
       version: z.string().regex(/^(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$/),
@@ -24,13 +24,15 @@ export const VersionsDocument = z.strictObject({
 const linkSchema = z
   .string()
   .startsWith('../../')
-  .refine((link) => RelativeUrl.safeParse(link.slice('../../'.length)).success, { error: 'not a plain relative URL' })
+  .refine((link) => relativeUrlSchema.safeParse(link.slice('../../'.length)).success, {
+    error: 'not a plain relative URL',
+  })
 
 /**
  * No other fields are allowed, because Go ignores the case of keys, so an unknown field may act as a link. The origin's
  * values are forwarded unchanged, even if they are odd.
  */
-export const DownloadDocument = z.strictObject({
+export const strictDownloadMetadataSchema = z.strictObject({
   protocols: z.unknown().optional(),
   os: z.unknown().optional(),
   arch: z.unknown().optional(),

@@ -1,12 +1,18 @@
 import { expect } from 'vitest'
-import type { Answer } from '../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../fixtures/origin/fault.ts'
-import type { ProtocolRow } from './case.ts'
-import type { ProtocolCase } from './recorded-cases.ts'
-import { LIMITED_HOST, PLATFORM, type Stage, VERSION, withDocument } from './stage.ts'
+import type { TestMirrorResponse } from '../../fixtures/mirror-fixture.ts'
+import type { FaultBehavior } from '../../fixtures/origin/fault.ts'
+import type { ProtocolCaseCheck } from './case.ts'
+import type { RecordedProtocolCase } from './recorded-cases.ts'
+import {
+  DEFAULT_TEST_PLATFORM,
+  DEFAULT_TEST_VERSION,
+  overrideDownloadMetadata,
+  RATE_LIMITED_HOST,
+  type ValidatingMirrorSetup,
+} from './stage.ts'
 
 /** Cases about statuses, redirects, archives and credentials. */
-export const STATUS_ROWS: readonly ProtocolRow[] = [
+export const HTTP_STATUS_CASE_CHECKS: readonly ProtocolCaseCheck[] = [
   {
     name: 'ok',
     client: 'installs',
@@ -16,8 +22,10 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
       const release = await setup.publish({ provider: 'status/ok' })
       expect(recorded.requests.map((request) => request.split(' ')[0])).toEqual(['GET', 'GET', 'HEAD', 'GET'])
       const archive = await setup.install('status/ok')
-      expect(archive.body.equals(await release.package(PLATFORM).bytes())).toBe(true)
-      const head = await setup.mirror.archive('status/ok', VERSION, PLATFORM, { method: 'HEAD' })
+      expect(archive.body.equals(await release.package(DEFAULT_TEST_PLATFORM).bytes())).toBe(true)
+      const head = await setup.mirror.archive('status/ok', DEFAULT_TEST_VERSION, DEFAULT_TEST_PLATFORM, {
+        method: 'HEAD',
+      })
       expect([head.status, head.headers['content-length']]).toEqual([200, archive.headers['content-length']])
     },
   },
@@ -45,11 +53,11 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
     check: async (setup, recorded) => {
       const provider = 'status/extensionless_blob_url'
       const path = recorded.requests.at(-1)?.split('/m')[1] ?? 'not recorded'
-      const release = await setup.publish({ provider, ...withDocument({ download_url: path }) })
-      const body = await release.package(PLATFORM).bytes()
+      const release = await setup.publish({ provider, ...overrideDownloadMetadata({ download_url: path }) })
+      const body = await release.package(DEFAULT_TEST_PLATFORM).bytes()
       using _ = setup.origin.fault({ when: ({ url }) => url === path }, { status: 200, body })
       expect((await setup.install(provider)).body.equals(body)).toBe(true)
-      expect((await setup.packages(provider))[PLATFORM]?.url).toMatch(/\.zip$/)
+      expect((await setup.packages(provider))[DEFAULT_TEST_PLATFORM]?.url).toMatch(/\.zip$/)
     },
   },
   {
@@ -112,11 +120,11 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
     stance: 'avoided',
     guarantee: 'while the origin returns 429, cached providers are served and others get 503 with Retry-After',
     check: async (setup) => {
-      const cached = `${LIMITED_HOST}/status/index_429`
+      const cached = `${RATE_LIMITED_HOST}/status/index_429`
       await setup.publish({ provider: cached })
       await setup.install(cached)
       const limit = { status: 429, headers: { 'retry-after': '40' } }
-      using _ = setup.origin.fault({ host: LIMITED_HOST }, limit)
+      using _ = setup.origin.fault({ host: RATE_LIMITED_HOST }, limit)
       setup.clock.advance(10 * 60_000)
       const response = await setup.mirror.index(`${cached}-cold`)
       expect(response.status).toBe(503)
@@ -149,7 +157,7 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
       expect(once.hitCount).toBe(1)
       using _ = setup.origin.fault({ kind: 'archive', provider }, { status: 404 })
       await setup.install(provider)
-      expect((await setup.archive(provider, VERSION, 'darwin_arm64')).status).toBe(502)
+      expect((await setup.archive(provider, DEFAULT_TEST_VERSION, 'darwin_arm64')).status).toBe(502)
     },
   },
   {
@@ -190,14 +198,15 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
       await setup.publish({ provider })
       await setup.install(provider)
       // Wait for the h1, which must not appear between the two responses that are compared.
-      const fetchVersionJson = async (): Promise<string> => `${(await setup.mirror.version(provider, VERSION)).body}`
+      const fetchVersionJson = async (): Promise<string> =>
+        `${(await setup.mirror.version(provider, DEFAULT_TEST_VERSION)).body}`
       await expect.poll(fetchVersionJson).toContain('"h1:')
       const headers = { authorization: 'Bearer planted-token' }
-      const [plain, authorized] = [{}, { headers }].map((options): Promise<Answer>[] => [
+      const [plain, authorized] = [{}, { headers }].map((options): Promise<TestMirrorResponse>[] => [
         setup.mirror.index(provider, options),
-        setup.mirror.version(provider, VERSION, options),
+        setup.mirror.version(provider, DEFAULT_TEST_VERSION, options),
       ])
-      const bodies = async (responses: Promise<Answer>[] = []) =>
+      const bodies = async (responses: Promise<TestMirrorResponse>[] = []) =>
         (await Promise.all(responses)).map(({ body }) => `${body}`)
       expect(await bodies(authorized)).toEqual(await bodies(plain))
       for (const { headers } of setup.origin.requests) expect(headers.authorization).toBeUndefined()
@@ -205,7 +214,11 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
   },
 ]
 
-async function expectNoRedirect(setup: Stage, recorded: ProtocolCase, kind: 'archive' | 'versions'): Promise<void> {
+async function expectNoRedirect(
+  setup: ValidatingMirrorSetup,
+  recorded: RecordedProtocolCase,
+  kind: 'archive' | 'versions',
+): Promise<void> {
   const provider = `status/${recorded.case}`
   const release = await setup.publish({ provider })
   const redirect = ({ url }: { url: string }): string => `${url}?moved`
@@ -213,14 +226,14 @@ async function expectNoRedirect(setup: Stage, recorded: ProtocolCase, kind: 'arc
   const archive = await setup.install(provider)
   expect(moved.hitCount).toBe(1)
   expect(archive.headers.location).toBeUndefined()
-  expect(archive.body.equals(await release.package(PLATFORM).bytes())).toBe(true)
+  expect(archive.body.equals(await release.package(DEFAULT_TEST_PLATFORM).bytes())).toBe(true)
 }
 
 /** Expects an origin's failure for an uncached provider to be a 502 with its cause, and not a 404. */
-async function expectOutage(setup: Stage, provider: string, behavior: Behaviour): Promise<void> {
+async function expectOutage(setup: ValidatingMirrorSetup, provider: string, behavior: FaultBehavior): Promise<void> {
   await setup.publish({ provider })
   const outage = setup.origin.fault({ kind: 'versions', provider }, behavior)
-  const responses = [await setup.mirror.index(provider), await setup.mirror.version(provider, VERSION)]
+  const responses = [await setup.mirror.index(provider), await setup.mirror.version(provider, DEFAULT_TEST_VERSION)]
   for (const response of responses) {
     expect(response.status).toBe(502)
     if (behavior.status !== undefined) expect(response.json().upstream_status).toBe(behavior.status)

@@ -1,12 +1,17 @@
 import { request } from 'node:http'
 import { expect } from 'vitest'
-import type { JsonDocument, Release } from '../../fixtures/origin/release.ts'
-import type { HashRow } from './case.ts'
-import type { HashCase } from './recorded-cases.ts'
-import { HOST, PLATFORM, type Stage, VERSION } from './stage.ts'
+import type { JsonResponseBody, TestProviderRelease } from '../../fixtures/origin/release.ts'
+import type { HashCaseCheck } from './case.ts'
+import type { RecordedHashCase } from './recorded-cases.ts'
+import {
+  DEFAULT_TEST_PLATFORM,
+  DEFAULT_TEST_VERSION,
+  SIGNATURE_REQUIRED_HOST,
+  type ValidatingMirrorSetup,
+} from './stage.ts'
 
 /** Cases about base URLs, archive URLs and media types. */
-export const URL_ROWS: readonly HashRow[] = [
+export const URL_CASE_CHECKS: readonly HashCaseCheck[] = [
   {
     name: 'noslash',
     client: 'installs',
@@ -15,7 +20,7 @@ export const URL_ROWS: readonly HashRow[] = [
     check: async (setup) => {
       const { mirror } = setup
       await setup.publish({ provider: 'urls/noslash' })
-      const response = await mirror.request(`/${HOST}/urls/noslash/index.json`)
+      const response = await mirror.request(`/${SIGNATURE_REQUIRED_HOST}/urls/noslash/index.json`)
       expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
       expect(response.json().base_url).toBe(mirror.baseUrl)
       expect(mirror.baseUrl).toMatch(/^https:\/\/.*\/$/)
@@ -27,7 +32,9 @@ export const URL_ROWS: readonly HashRow[] = [
     stance: 'avoided',
     guarantee: 'an absolute archive URL from the origin is replaced by a relative one',
     check: (setup, recorded) =>
-      expectRelativeLink(setup, recorded, (document) => ({ download_url: `https://${HOST}${document.download_url}` })),
+      expectRelativeLink(setup, recorded, (document) => ({
+        download_url: `https://${SIGNATURE_REQUIRED_HOST}${document.download_url}`,
+      })),
   },
   {
     name: 'rooted_url',
@@ -83,29 +90,29 @@ export const URL_ROWS: readonly HashRow[] = [
       const { mirror } = setup
       await setup.publish({ provider: 'urls/http_base' })
       expect(new URL(mirror.baseUrl).protocol).toBe('https:')
-      const url = `${mirror.baseUrl.replace('https:', 'http:')}${HOST}/urls/http_base/index.json`
+      const url = `${mirror.baseUrl.replace('https:', 'http:')}${SIGNATURE_REQUIRED_HOST}/urls/http_base/index.json`
       await expect(fetchPlainHttpStatus(url)).resolves.not.toBe(200)
     },
   },
 ]
 
 async function expectRelativeLink(
-  setup: Stage,
-  recorded: HashCase,
-  change: (document: JsonDocument) => JsonDocument,
+  setup: ValidatingMirrorSetup,
+  recorded: RecordedHashCase,
+  change: (document: JsonResponseBody) => JsonResponseBody,
 ): Promise<void> {
   const provider = `urls/${recorded.case}`
   await setup.publish({ provider, document: (document) => ({ ...document, ...change(document) }) })
   // The schema accepts only a relative URL below `VERSION.json`.
   await setup.install(provider)
-  expect((await setup.packages(provider))[PLATFORM]?.url).toBe(
-    `${VERSION}/${PLATFORM}/terraform-provider-${recorded.case}_${VERSION}_${PLATFORM}.zip`,
+  expect((await setup.packages(provider))[DEFAULT_TEST_PLATFORM]?.url).toBe(
+    `${DEFAULT_TEST_VERSION}/${DEFAULT_TEST_PLATFORM}/terraform-provider-${recorded.case}_${DEFAULT_TEST_VERSION}_${DEFAULT_TEST_PLATFORM}.zip`,
   )
 }
 
-async function expectOurMediaType(setup: Stage, recorded: HashCase): Promise<void> {
+async function expectOurMediaType(setup: ValidatingMirrorSetup, recorded: RecordedHashCase): Promise<void> {
   const provider = `urls/${recorded.case}`
-  const release: Release = await setup.publish({ provider })
+  const release: TestProviderRelease = await setup.publish({ provider })
   using odd = setup.origin.fault({ kind: ['versions', 'download'], provider }, { contentType: recorded.content_type })
   // `install` checks the media type of every metadata response.
   await setup.install(provider)

@@ -1,13 +1,13 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import type { Needs } from '../../../src/terraform/hcl/needs.ts'
+import type { InitRequirements } from '../../../src/terraform/hcl/needs.ts'
 import { formatProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
-import { callsOf, type Files, readNeeds as read } from './read-needs.ts'
+import { type HclFilesByPath, listRemoteModuleCalls, scanRequirements } from './read-needs.ts'
 
 /** `{ 'registry.terraform.io/hashicorp/aws': '~> 5.0' }`, with an empty string if there is no constraint. */
-function constraintsOf({ providers }: Needs): Record<string, string> {
+function constraintsOf({ providers }: InitRequirements): Record<string, string> {
   return Object.fromEntries(
     providers.map(({ source, constraint }) => [formatProviderAddress(source), constraint ?? '']),
   )
@@ -18,7 +18,7 @@ const HASHICORP = 'registry.terraform.io/hashicorp'
 
 describe('provider requirements', () => {
   it('required_providers entries are read as strings or objects, with every form of source', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'main.tf': required(`    aws = "~> 5.0"
     google = {
       source  = "hashicorp/google"
@@ -49,7 +49,7 @@ describe('provider requirements', () => {
   })
 
   it('version constraints for one provider are merged across blocks and files', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'a.tf': required('    aws = { source = "hashicorp/aws", version = ">= 5.0" }') + required('    tls = "~> 4.0"'),
       'b.tf': required(
         '    amazon = { source = "hashicorp/aws", version = "!= 5.1.0" }\n    aws = { version = "< 6.0" }',
@@ -65,7 +65,7 @@ describe('provider requirements', () => {
   })
 
   it('resources, data sources, ephemeral resources, checks, imports and provider blocks imply providers', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'main.tf': `${required('    mine = { source = "acme/mine" }')}
 resource "aws_instance" "a" {}
 data "http" "b" {}
@@ -102,27 +102,29 @@ data "terraform_remote_state" "k" {}
   })
 
   it('the built-in terraform provider is not required, whatever its local name', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'main.tf': `${required('    tf = { source = "terraform.io/builtin/terraform" }')}provider "terraform" {}\n`,
     })
     expect(result).toMatchObject({ providers: [], problems: [] })
   })
 
   it('an import block implies no provider if its resource has a provider argument', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'main.tf': 'resource "thing_x" "y" {\n  provider = aws.west[each.key]\n}\nimport {\n  to = thing_x.y["a"]\n}\n',
     })
     expect([result.problems, Object.keys(constraintsOf(result))]).toEqual([[], [`${HASHICORP}/aws`]])
   })
 
   it('a provider version may be a number or a constant expression', async () => {
-    const result = await read({ 'main.tf': `${required('    aws = 5\n    tls = { version = ("~> #{4}.0") }')}` })
+    const result = await scanRequirements({
+      'main.tf': `${required('    aws = 5\n    tls = { version = ("~> #{4}.0") }')}`,
+    })
     expect(constraintsOf(result)).toEqual({ [`${HASHICORP}/aws`]: '5', [`${HASHICORP}/tls`]: '~> 4.0' })
   })
 
   it("a provider source without a host uses the client's default registry", async () => {
     const files = { 'main.tofu': `${required('    aws = { source = "hashicorp/aws" }')}provider "tls" {}\n` }
-    const result = await read(files, '', 'tofu')
+    const result = await scanRequirements(files, '', 'tofu')
     expect(Object.keys(constraintsOf(result))).toEqual([
       'registry.opentofu.org/hashicorp/aws',
       'registry.opentofu.org/hashicorp/tls',
@@ -132,7 +134,7 @@ data "terraform_remote_state" "k" {}
 
 describe('module calls', () => {
   it('module calls are reported with their source and version as written', async () => {
-    const { calls, called, problems } = await read({
+    const { calls, called, problems } = await scanRequirements({
       'modules/local/main.tf': '',
       'main.tf': `module "vpc" {
   source  = "terraform-aws-modules/vpc/aws"
@@ -158,7 +160,7 @@ module "local" { source = "./modules/local" }
 
 describe('override files', () => {
   it('override files apply in name order, and replace only what they set', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'main.tf': `${required('    aws = { source = "hashicorp/aws", version = "~> 4.0" }\n    tls = "~> 4.0"')}
 module "net" {
   source  = "acme/net/aws"
@@ -178,18 +180,18 @@ resource "thing_x" "x" {}
       'registry.terraform.io/acme/aws': '~> 5.0',
       [`${HASHICORP}/tls`]: '~> 4.0',
     })
-    expect(callsOf(result)).toEqual(['acme/net/aws 2.0.0', 'acme/other/aws'])
+    expect(listRemoteModuleCalls(result)).toEqual(['acme/net/aws 2.0.0', 'acme/other/aws'])
   })
 
   it('overriding a module block that does not exist is reported as a problem', async () => {
-    const { problems } = await read({ 'override.tf': 'module "net" {\n  source = "./net"\n}\n' })
+    const { problems } = await scanRequirements({ 'override.tf': 'module "net" {\n  source = "./net"\n}\n' })
     expect(problems).toMatchObject([{ file: 'override.tf', line: 1 }])
   })
 })
 
 describe('.tf.json', () => {
   it('.tf.json gives the same requirements as .tf, with labels as objects or lists of objects', async () => {
-    const hcl = await read({
+    const hcl = await scanRequirements({
       'main.tf': `${required('    aws = { source = "hashicorp/aws", version = "~> 5.0" }\n    tls = "4.0.0"')}
 provider "google" {}
 provider "google" {
@@ -209,7 +211,7 @@ module "dns" {
 }
 `,
     })
-    const json = await read({
+    const json = await scanRequirements({
       'main.tf.json': JSON.stringify({
         '//': 'a comment',
         terraform: [
@@ -227,12 +229,12 @@ module "dns" {
     })
     expect(json.problems).toEqual([])
     expect(constraintsOf(json)).toEqual(constraintsOf(hcl))
-    expect(callsOf(json)).toEqual(callsOf(hcl))
+    expect(listRemoteModuleCalls(json)).toEqual(listRemoteModuleCalls(hcl))
   })
 
   it('the JSON parser keeps duplicate keys, parses templates and reports line numbers', async () => {
     const dollar = '$'
-    const result = await read({
+    const result = await scanRequirements({
       'main.tf.json': `{
   "module": { "a": {
     "source": "a-${dollar}${dollar}{x}"
@@ -243,19 +245,19 @@ module "dns" {
   "module": { "c": { "source": "x\\/y\\u002fz", "version": 3 } }
 }`,
     })
-    expect(callsOf(result)).toEqual([`a-${dollar}{x}`, 'x/y/z 3'])
+    expect(listRemoteModuleCalls(result)).toEqual([`a-${dollar}{x}`, 'x/y/z 3'])
     expect(result.problems).toMatchObject([{ line: 6, kind: 'unknown' }])
-    const truncated = await read({ 'main.tf.json': '{\n"module": {\n' })
+    const truncated = await scanRequirements({ 'main.tf.json': '{\n"module": {\n' })
     expect(truncated.problems).toMatchObject([{ file: 'main.tf.json', line: 3, reason: 'Invalid JSON' }])
-    const wrong = await read({ 'main.tf.json': '{\n"a": 1,\n "b" 2}' })
+    const wrong = await scanRequirements({ 'main.tf.json': '{\n"a": 1,\n "b" 2}' })
     expect(wrong.problems).toMatchObject([{ file: 'main.tf.json', line: 3, reason: 'Invalid JSON' }])
-    expect((await read({ 'main.tf.json': '{"module":\n "x"}' })).problems).toMatchObject([{ line: 2 }])
+    expect((await scanRequirements({ 'main.tf.json': '{"module":\n "x"}' })).problems).toMatchObject([{ line: 2 }])
   })
 })
 
 describe('configuration errors', () => {
   it('an invalid file is reported with its line, and the other files are still read', async () => {
-    const result = await read({
+    const result = await scanRequirements({
       'a.tf': 'resource "aws_instance" "x" {\n  ami = \n}\n',
       'b.tf': 'provider "tls" {}\nmodule "net" {\n  source = "a/b/c"\n}\n',
       'c.tf.json': '{',
@@ -285,14 +287,14 @@ describe('configuration errors', () => {
     ['main.tf:2', 'Invalid provider reference', 'resource "a_b" "c" {\n  provider = [aws]\n}\n'],
     ['main.tf:1', 'not a provider address', 'resource "_b" "c" {}\n'],
   ])('an invalid declaration is reported at %s: %s', async (where, reason, text) => {
-    const result = await read({ 'main.tf': text })
+    const result = await scanRequirements({ 'main.tf': text })
     expect(result.problems.map(({ file, line }) => `${file}:${line}`)).toEqual([where])
     expect(result.problems[0]?.reason).toContain(reason)
   })
 
   it('a provider with an unknown source or version is left out, not replaced by a default', async () => {
     for (const entry of ['{ source = var.x }', '{ source = "a/aws", version = var.v }', '"new"', 'var.x']) {
-      const result = await read({ 'main.tf': `${required(`    aws = ${entry}`)}resource "aws_x" "y" {}\n` })
+      const result = await scanRequirements({ 'main.tf': `${required(`    aws = ${entry}`)}resource "aws_x" "y" {}\n` })
       expect(result.problems).toHaveLength(1)
       expect(result.providers).toEqual([])
     }
@@ -301,7 +303,8 @@ describe('configuration errors', () => {
 
 describe('the selection of configuration files', () => {
   const module = (name: string) => `module "${name}" {\n  source = "${name}"\n}\n`
-  const names = async (files: Files, directory?: string) => callsOf(await read(files, directory))
+  const names = async (files: HclFilesByPath, directory?: string) =>
+    listRemoteModuleCalls(await scanRequirements(files, directory))
 
   it('only files in the requested directory are read', async () => {
     const files = { 'main.tf': module('root'), 'net/a.tf': module('net'), 'net/sub/b.tf': module('sub') }
@@ -329,13 +332,13 @@ describe('the selection of configuration files', () => {
 
   it('OpenTofu prefers a .tofu file to the .tf file of the same name, and Terraform ignores it', async () => {
     const files = { 'a.tf': module('one'), 'a.tofu': module('two'), 'b.tf': module('three') }
-    expect(callsOf(await read(files, '', 'terraform'))).toEqual(['one', 'three'])
-    expect(callsOf(await read(files, '', 'tofu'))).toEqual(['two', 'three'])
+    expect(listRemoteModuleCalls(await scanRequirements(files, '', 'terraform'))).toEqual(['one', 'three'])
+    expect(listRemoteModuleCalls(await scanRequirements(files, '', 'tofu'))).toEqual(['two', 'three'])
   })
 })
 
 describe.skipIf(terraformAvailable() === undefined)('comparison with the real terraform', () => {
-  const CONFIGURATIONS: Readonly<Record<string, Files>> = {
+  const CONFIGURATIONS: Readonly<Record<string, HclFilesByPath>> = {
     'every kind of block': {
       'main.tf': `${required('    mine = { source = "acme/mine", version = "~> 1.0, != 1.2.0" }\n    null = "3.0.0"\n    other = { source = "registry.acme.example/team/other" }')}
 resource "aws_instance" "a" {}
@@ -387,14 +390,14 @@ provider "mine" {
       const reported = lines.flatMap(([, address = '', constraint = '']) =>
         address.startsWith('terraform.io/builtin/') ? [] : [[address, constraint] as const],
       )
-      const result = await read(files)
+      const result = await scanRequirements(files)
       expect(result.problems).toEqual([])
       expect(constraintsOf(result)).toEqual(Object.fromEntries(reported))
     },
   )
 
   it('the scan finds the same local modules as `terraform get`', async () => {
-    const files: Files = {
+    const files: HclFilesByPath = {
       'main.tf': 'module "net" {\n  source = "./net"\n}\n',
       'more.tf.json': '{"module": {"dns": {"source": "./dns"}, "zone": [{"source": "./nowhere"}]}}',
       'z_override.tf': 'module "zone" {\n  source = "./dns/zone"\n}\n',
@@ -412,7 +415,7 @@ provider "mine" {
     expect(run.code, run.output).toBe(0)
     const manifest = await readFile(join(terraform.dir, '.terraform/modules/modules.json'), 'utf8')
     const { Modules: installed } = JSON.parse(manifest) as { Modules: { Key: string; Source: string; Dir: string }[] }
-    const { called, problems } = await read(files)
+    const { called, problems } = await scanRequirements(files)
     expect(problems).toEqual([])
     expect(called).toEqual(new Set(installed.filter(({ Key }) => Key !== '').map(({ Dir }) => Dir)))
   })
@@ -436,7 +439,7 @@ provider "mine" {
     await writeFile(join(terraform.dir, 'main.tf'), text)
     const run = await terraform.run(['init', '-backend=false'])
     expect(run.code).toBe(1)
-    const { problems } = await read({ 'main.tf': text })
+    const { problems } = await scanRequirements({ 'main.tf': text })
     expect(problems.map((each) => each.line)).toEqual([line])
     expect(run.output).toContain(`main.tf line ${line}`)
   })

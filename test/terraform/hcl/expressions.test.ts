@@ -2,7 +2,13 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
-import { callsOf, type Files, interpolated, problemsOf, readNeeds } from './read-needs.ts'
+import {
+  expandInterpolationMarkers,
+  formatScanProblems,
+  type HclFilesByPath,
+  listRemoteModuleCalls,
+  scanRequirements,
+} from './read-needs.ts'
 
 const call = (source: string, more = '') => `module "m" {\n  source = ${source}\n  ${more}\n}\n`
 
@@ -33,8 +39,11 @@ const VALUES: Readonly<Record<string, string>> = {
 
 describe('a constant expression', () => {
   it.each(Object.entries(VALUES))('the expression %j evaluates to %j', async (expression, value) => {
-    const needs = await readNeeds({ 'main.tf': call(expression) })
-    expect([callsOf(needs), needs.problems]).toEqual([Object.values(interpolated({ value })), []])
+    const needs = await scanRequirements({ 'main.tf': call(expression) })
+    expect([listRemoteModuleCalls(needs), needs.problems]).toEqual([
+      Object.values(expandInterpolationMarkers({ value })),
+      [],
+    ])
   })
 
   it.skipIf(terraformAvailable() === undefined)(
@@ -42,12 +51,14 @@ describe('a constant expression', () => {
     async () => {
       await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
       const items = Object.keys(VALUES).map((expression) => `trimspace(${expression})`)
-      const { text = '' } = interpolated({ text: `output "all" {\n  value = [${items.join(',\n')}]\n}\n` })
+      const { text = '' } = expandInterpolationMarkers({
+        text: `output "all" {\n  value = [${items.join(',\n')}]\n}\n`,
+      })
       await writeFile(join(terraform.dir, 'values.tf'), text)
       const applied = await terraform.run(['apply', '-auto-approve'])
       expect(applied.code, applied.output).toBe(0)
       const { output } = await terraform.run(['output', '-json', 'all'])
-      expect(JSON.parse(output)).toEqual(Object.values(interpolated(VALUES)))
+      expect(JSON.parse(output)).toEqual(Object.values(expandInterpolationMarkers(VALUES)))
     },
   )
 })
@@ -56,7 +67,7 @@ describe('a computed module source or version', () => {
   const variable = 'variable "v" {\n  default = "1.0.0"\n}\n'
   const versioned = variable + call('"a/b/c"', 'version = var.v')
 
-  it.each<[string, Files, string]>([
+  it.each<[string, HclFilesByPath, string]>([
     ['a variable default', { 'main.tf': versioned }, '1.0.0'],
     ['terraform.tfvars', { 'main.tf': versioned, 'terraform.tfvars': 'v = "2.0.0"', 'x.tfvars': 'v = "9"' }, '2.0.0'],
     [
@@ -85,12 +96,15 @@ describe('a computed module source or version', () => {
       '8',
     ],
   ])('a module version can come from %s', async (_, files, version) => {
-    expect(callsOf(await readNeeds(files))).toEqual([`a/b/c ${version}`])
+    expect(listRemoteModuleCalls(await scanRequirements(files))).toEqual([`a/b/c ${version}`])
   })
 
   it('a version expression is evaluated separately for each call of its module', async () => {
     const twice = call('"./sub"', 'v = "2"') + call('"./sub"').replace('"m"', '"n"')
-    expect(callsOf(await readNeeds({ 'main.tf': twice, 'sub/main.tf': versioned }))).toEqual(['a/b/c 2', 'a/b/c 1.0.0'])
+    expect(listRemoteModuleCalls(await scanRequirements({ 'main.tf': twice, 'sub/main.tf': versioned }))).toEqual([
+      'a/b/c 2',
+      'a/b/c 1.0.0',
+    ])
   })
 
   it.each([
@@ -101,7 +115,9 @@ describe('a computed module source or version', () => {
     ['local.loop', 'it refers to itself'],
     ['regex("b", "a")', 'regex() does not find a match'],
   ])('the module source %s is reported as unknown, and providers are still found', async (source, reason) => {
-    const needs = await readNeeds({ 'main.tf': `${call(source)}locals {\n  loop = local.loop\n}\nprovider "aws" {}\n` })
+    const needs = await scanRequirements({
+      'main.tf': `${call(source)}locals {\n  loop = local.loop\n}\nprovider "aws" {}\n`,
+    })
     expect(needs.problems).toMatchObject([
       { file: 'main.tf', line: 2, kind: 'unknown', reason: expect.stringContaining(reason) },
     ])
@@ -109,7 +125,10 @@ describe('a computed module source or version', () => {
   })
 
   it('a variable does not fall back to its default if the caller passes an unknown value', async () => {
-    const needs = await readNeeds({ 'main.tf': call('"./sub"', 'v = aws_x.y.id'), 'sub/main.tf': versioned })
-    expect([callsOf(needs), problemsOf(needs)]).toEqual([[], [expect.stringMatching(/^sub\/main.tf:6: /)]])
+    const needs = await scanRequirements({ 'main.tf': call('"./sub"', 'v = aws_x.y.id'), 'sub/main.tf': versioned })
+    expect([listRemoteModuleCalls(needs), formatScanProblems(needs)]).toEqual([
+      [],
+      [expect.stringMatching(/^sub\/main.tf:6: /)],
+    ])
   })
 })

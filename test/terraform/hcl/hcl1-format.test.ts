@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { readClientSettings } from '../../../src/terraform/hcl/client-settings.ts'
-import { createArgument, createBlock, formatHcl1 } from '../../../src/terraform/hcl/hcl1-format.ts'
+import { parseCliConfig } from '../../../src/terraform/hcl/client-settings.ts'
+import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../../src/terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
 
 test('any string survives formatting and parsing as HCL 1', () => {
@@ -12,8 +12,8 @@ test('any string survives formatting and parsing as HCL 1', () => {
     ),
   })
   const property = fc.property(text, text, (label, token) => {
-    const written = formatHcl1([createBlock(['credentials', label], [createArgument('token', token)])])
-    expect(readClientSettings(written, 'terraform').credentials).toMatchObject([{ label, token }])
+    const written = formatHcl1([createHcl1Block(['credentials', label], [createHcl1Argument('token', token)])])
+    expect(parseCliConfig(written, 'terraform').credentials).toMatchObject([{ label, token }])
   })
   fc.assert(property, { seed: 1 })
 })
@@ -27,7 +27,7 @@ test('a CLI configuration in JSON keeps its meaning when formatted as HCL 1', ()
     provider_installation: { direct: [{ exclude: ['a/b'] }], filesystem_mirror: [{ path: '/p' }] },
   })
   const meaning = (text: string) =>
-    JSON.stringify(readClientSettings(text, 'terraform'), (key, value) =>
+    JSON.stringify(parseCliConfig(text, 'terraform'), (key, value) =>
       key === 'line' ? 0 : value instanceof Map ? [...value] : value,
     )
   expect(meaning(formatHcl1(parseHcl1(json).root.items))).toBe(meaning(json))

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { readLockFile } from '../../../src/terraform/hcl/lock-file.ts'
-import { readNeeds } from './read-needs.ts'
+import { scanRequirements } from './read-needs.ts'
 
 const SIZE = 1_000_000
 const fill = (part: string) => part.repeat(Math.floor(SIZE / part.length))
@@ -40,7 +40,7 @@ async function measureCpuMs(work: () => Promise<unknown>): Promise<number> {
 describe('malicious HCL', () => {
   it('a file that exceeds the total memory limit for expressions is skipped and reported', async () => {
     const dense = (name: string) => `locals {\n  ${name} = [${'a,'.repeat(400_000)}]\n}\n`
-    const { problems, providers } = await readNeeds({
+    const { problems, providers } = await scanRequirements({
       'a.tf': dense('a'),
       'b.tf': dense('b'),
       'c.tf': 'provider "aws" {}',
@@ -54,7 +54,7 @@ describe('malicious HCL', () => {
     async (name) => {
       const text = TEXTS[name] ?? ''
       const spent = await measureCpuMs(async () => {
-        const result = await readNeeds({ 'main.tf': text })
+        const result = await scanRequirements({ 'main.tf': text })
         expect(result.problems).not.toEqual([])
         expect(result.providers.length).toBeLessThanOrEqual(2_000)
       })
@@ -71,7 +71,7 @@ describe('malicious HCL', () => {
       fill('['),
     ]) {
       const spent = await measureCpuMs(async () => {
-        expect((await readNeeds({ 'main.tf.json': text })).problems).toHaveLength(1)
+        expect((await scanRequirements({ 'main.tf.json': text })).problems).toHaveLength(1)
       })
       expect(spent).toBeLessThan(MAX_MS)
     }
@@ -80,7 +80,7 @@ describe('malicious HCL', () => {
   it('a configuration or lock file over 1 MB is rejected as too large', async () => {
     const text = '#'.repeat(1_048_577)
     await expect(readLockFile(text)).rejects.toMatchObject({ code: 'CONFIGURATION_FILE_INVALID' })
-    const { problems } = await readNeeds({ 'main.tf': text, 'other.tf.json': `[${' '.repeat(1_048_576)}]` })
+    const { problems } = await scanRequirements({ 'main.tf': text, 'other.tf.json': `[${' '.repeat(1_048_576)}]` })
     expect(problems.map(({ file, reason }) => [file, reason.split(':')[0]])).toEqual([
       ['main.tf', 'File too large'],
       ['other.tf.json', 'File too large'],
@@ -90,7 +90,7 @@ describe('malicious HCL', () => {
   it('the line of the first syntax error is reported, however much garbage follows', async () => {
     const good = numbered(20_000, (n) => `a${n} = 1\n`)
     for (const after of [TEXTS.garbage?.slice(0, 300_000) ?? '', good.replaceAll('a', 'b')]) {
-      const { problems } = await readNeeds({ 'main.tf': `${good})\n${after}` })
+      const { problems } = await scanRequirements({ 'main.tf': `${good})\n${after}` })
       expect(problems.map(({ line }) => line)).toEqual([20_001])
     }
   })
@@ -126,7 +126,7 @@ describe('malicious HCL', () => {
     )
     await fc.assert(
       fc.asyncProperty(text, fc.constantFrom('main.tf', 'main.tf.json', 'override.tf'), async (input, file) => {
-        const result = await readNeeds({ [file]: input })
+        const result = await scanRequirements({ [file]: input })
         for (const problem of result.problems) {
           expect(problem).toMatchObject({ file, line: expect.any(Number), reason: expect.stringMatching(/./) })
           expect(problem.line).toBeLessThanOrEqual(input.split('\n').length)

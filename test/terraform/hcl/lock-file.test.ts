@@ -3,7 +3,12 @@ import { describe, expect, it } from 'vitest'
 import { type ErrorFields, isMirrorError } from '../../../src/base/errors.ts'
 import { type LockedProvider, readLockFile } from '../../../src/terraform/hcl/lock-file.ts'
 import { formatProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
-import { describeVectors, readJsonVector, readVector, VECTORS_ROOT } from '../protocol/vectors.ts'
+import {
+  describeWithTestVectors,
+  readJsonTestVector,
+  readTestVector,
+  TEST_VECTORS_DIRECTORY,
+} from '../protocol/vectors.ts'
 
 type Rejection = ErrorFields['CONFIGURATION_FILE_INVALID']
 
@@ -56,11 +61,11 @@ function readByLines(text: string) {
 
 /** The body of a skipped suite runs too. */
 function readReferenceResults(): ReferenceResult[] {
-  if (!existsSync(VECTORS_ROOT)) return []
-  return (readJsonVector('lockfiles/REFERENCE-VERDICTS.json') as { results: ReferenceResult[] }).results
+  if (!existsSync(TEST_VECTORS_DIRECTORY)) return []
+  return (readJsonTestVector('lockfiles/REFERENCE-VERDICTS.json') as { results: ReferenceResult[] }).results
 }
 
-describeVectors('the lock file test vectors', () => {
+describeWithTestVectors('the lock file test vectors', () => {
   const results = readReferenceResults()
 
   it('the vectors include at least 44 lock files, of which at least 8 are invalid', () => {
@@ -71,7 +76,7 @@ describeVectors('the lock file test vectors', () => {
   it.each(results.filter(({ rc }) => rc === 0).map(({ file }) => file))(
     'the lock file %s is parsed completely',
     async (file) => {
-      const text = readVector(`lockfiles/${file}`)
+      const text = readTestVector(`lockfiles/${file}`)
       const providers = await readLockFile(text, file)
       const plain = providers.map(({ address, ...rest }) => ({ address: formatProviderAddress(address), ...rest }))
       expect(plain).toEqual(readByLines(text).map((each) => ({ ...each, hashes: [...new Set(each.hashes)] })))
@@ -81,7 +86,7 @@ describeVectors('the lock file test vectors', () => {
   it.each(results.filter(({ rc }) => rc !== 0))(
     "the lock file $file is rejected with Terraform's error summary and line",
     async ({ file, diagnostics }) => {
-      const rejection = (await read(readVector(`lockfiles/${file}`), file)) as Rejection
+      const rejection = (await read(readTestVector(`lockfiles/${file}`), file)) as Rejection
       const expected = diagnostics[DIAGNOSTIC_INDEX[file] ?? 0]
       expect(rejection).toEqual({
         file,

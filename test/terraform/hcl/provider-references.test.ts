@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest'
-import { readNeeds } from './read-needs.ts'
+import { scanRequirements } from './read-needs.ts'
 
 it.each(['null.second', 'null', 'true.a'])(
   'provider = %s is read as a provider reference, not as a keyword',
   async (reference) => {
-    const needs = await readNeeds({ 'main.tf': `resource "x_y" "z" {\n  provider = ${reference}\n}\n` })
+    const needs = await scanRequirements({ 'main.tf': `resource "x_y" "z" {\n  provider = ${reference}\n}\n` })
     expect([needs.problems, needs.providers.map(({ source }) => source.type)]).toEqual([[], reference.split('.', 1)])
   },
 )
@@ -17,7 +17,7 @@ it.each([
 ])('an import block with to = %s requires the providers %j in Terraform, and %j in OpenTofu', async (to, ...added) => {
   const files = { 'main.tf': `import {\n  to = ${to}\n}\nresource "google_disk" "declared" {\n  provider = beta\n}\n` }
   for (const [n, client] of (['terraform', 'tofu'] as const).entries()) {
-    const { providers } = await readNeeds(files, '', client)
+    const { providers } = await scanRequirements(files, '', client)
     expect(providers.map(({ source }) => source.type)).toEqual(['beta', ...(added[n] ?? [])])
   }
 })

@@ -2,19 +2,19 @@ import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
-import { EMPTY_SCOPE, evaluate } from '../../../src/terraform/hcl/evaluation.ts'
-import { parseExpression } from '../../../src/terraform/hcl/expression-syntax.ts'
-import { startReading } from '../../../src/terraform/hcl/needs.ts'
-import { readRoot } from '../../../src/terraform/hcl/root-needs.ts'
+import { EMPTY_EVALUATION_SCOPE, evaluateExpression } from '../../../src/terraform/hcl/evaluation.ts'
+import { parseHclExpression } from '../../../src/terraform/hcl/expression-syntax.ts'
+import { startRequirementScan } from '../../../src/terraform/hcl/needs.ts'
+import { scanRootRequirements } from '../../../src/terraform/hcl/root-needs.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { callsOf, problemsOf, readNeeds, treeOf } from './read-needs.ts'
+import { createTestSourceTree, formatScanProblems, listRemoteModuleCalls, scanRequirements } from './read-needs.ts'
 
 const quote = (text: string) => JSON.stringify(text).replaceAll('{', '\\u007b')
 const words = (text: TemplateStringsArray) => String.raw(text).trim().split(/\s+/)
-const resultOf = (expression: string) => evaluate(parseExpression(expression), EMPTY_SCOPE)
+const resultOf = (expression: string) => evaluateExpression(parseHclExpression(expression), EMPTY_EVALUATION_SCOPE)
 
 const PATTERNS = words`
   [a-z]+ a* a*? (a)|(b) (a*)+ (|a)* a|ab ^ $ (?m)^.|$ (?s).+ (?U)a+ (?i)É|A \b \B . \s \w+ \pL+ \p{Greek} [[:digit:]]+
@@ -67,12 +67,14 @@ describe('regular expressions in HCL', () => {
   it('a Terragrunt unit can derive its source from its path with regexall()', async () => {
     const source = '"tfr://example.test/acme/#{regexall("[a-z]+", get_path_from_repo_root())[1]}/aws?version=1.0.0"'
     const files = { 'live/app-01/terragrunt.hcl': `terraform {\n  source = ${source}\n}\n` }
-    expect(callsOf(await readNeeds(files, 'live/app-01'))).toEqual(['example.test/acme/app/aws 1.0.0'])
+    expect(listRemoteModuleCalls(await scanRequirements(files, 'live/app-01'))).toEqual([
+      'example.test/acme/app/aws 1.0.0',
+    ])
   })
 
   it('an invalid pattern is reported without its text, which may be a secret', async () => {
-    const needs = await readNeeds({ 'main.tf': 'module "m" {\n  source = regex("(secret", "")\n}\n' })
-    expect(problemsOf(needs)).toEqual([
+    const needs = await scanRequirements({ 'main.tf': 'module "m" {\n  source = regex("(secret", "")\n}\n' })
+    expect(formatScanProblems(needs)).toEqual([
       'main.tf:2: the source of "m" cannot be evaluated: a regular expression is invalid: missing closing )',
     ])
   })
@@ -88,13 +90,19 @@ describe('regular expressions in HCL', () => {
 
   it('canceling a scan stops it before the regular expression of the next module block', async () => {
     const job = new AbortController()
-    const scan = startReading({ client: 'tofu', defaultOrigin: parseHostname('example.test'), signal: job.signal })
+    const scan = startRequirementScan({
+      client: 'tofu',
+      defaultOrigin: parseHostname('example.test'),
+      signal: job.signal,
+    })
     const report = vi.spyOn(scan.needs.problems, 'push').mockImplementation((...problems) => {
       if (problems.length > 0) job.abort(new Error('canceled'))
       return 0
     })
     const blocks = ['a', 'b'].map((name) => `module "${name}" {\n  source = regex("a", "")\n}\n`)
-    await expect(readRoot({ tree: treeOf({ 'main.tf': blocks.join('') }), path: '' }, scan)).rejects.toThrow('canceled')
+    await expect(
+      scanRootRequirements({ tree: createTestSourceTree({ 'main.tf': blocks.join('') }), path: '' }, scan),
+    ).rejects.toThrow('canceled')
     expect(report.mock.calls.flat()).toHaveLength(1)
   })
 

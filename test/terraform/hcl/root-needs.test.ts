@@ -1,18 +1,25 @@
 import { describe, expect, it } from 'vitest'
-import { type Needs, startReading } from '../../../src/terraform/hcl/needs.ts'
+import { type InitRequirements, startRequirementScan } from '../../../src/terraform/hcl/needs.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
-import { callsOf, type Files, problemsOf, readNeeds, runsOf, treeOf } from './read-needs.ts'
+import {
+  createTestSourceTree,
+  formatScanProblems,
+  type HclFilesByPath,
+  listInitRuns,
+  listRemoteModuleCalls,
+  scanRequirements,
+} from './read-needs.ts'
 
 const block = (head: string, ...lines: string[]) => `${head} {\n${lines.join('\n')}\n}\n`
 const unit = (source: string) => block('terraform', `source = "${source}"`)
-const providersOf = ({ providers }: Needs) =>
+const providersOf = ({ providers }: InitRequirements) =>
   providers.map(({ source, constraint = '' }) => `${source.namespace}/${source.type} ${constraint}`.trim())
 
 /** The requirements of the first remote call, if its package has these files. */
-async function follow(needs: Needs, files: Files, path = ''): Promise<Needs> {
-  const [call] = runsOf(needs).flatMap(({ calls }) => calls)
-  const scan = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
-  await call?.follow({ tree: treeOf(files), path }, scan)
+async function follow(needs: InitRequirements, files: HclFilesByPath, path = ''): Promise<InitRequirements> {
+  const [call] = listInitRuns(needs).flatMap(({ calls }) => calls)
+  const scan = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
+  await call?.follow({ tree: createTestSourceTree(files), path }, scan)
   return scan.needs
 }
 
@@ -29,19 +36,22 @@ describe('Terraform test files', () => {
   }
 
   it('test files in the root and in tests/ add optional requirements, with paths relative to the root', async () => {
-    const needs = await readNeeds(files)
-    expect([callsOf(needs), providersOf(needs)]).toEqual([['for/terraform/aws'], ['hashicorp/random']])
+    const needs = await scanRequirements(files)
+    expect([listRemoteModuleCalls(needs), providersOf(needs)]).toEqual([['for/terraform/aws'], ['hashicorp/random']])
     expect([...needs.calls, ...needs.providers].every(({ optional }) => optional)).toBe(true)
   })
 
   it('OpenTofu prefers .tofutest.hcl to .tftest.hcl, and installs the providers that it configures', async () => {
-    const needs = await readNeeds(files, '', 'tofu')
-    expect([callsOf(needs), providersOf(needs)]).toEqual([['for/tofu/aws'], ['hashicorp/tls', 'hashicorp/random']])
+    const needs = await scanRequirements(files, '', 'tofu')
+    expect([listRemoteModuleCalls(needs), providersOf(needs)]).toEqual([
+      ['for/tofu/aws'],
+      ['hashicorp/tls', 'hashicorp/random'],
+    ])
   })
 })
 
 it('the scan of a Terraform Stack finds its providers, components and embedded stacks', async () => {
-  const needs = await readNeeds({
+  const needs = await scanRequirements({
     'a.tfcomponent.hcl': [
       block('required_providers', 'aws = { source = "hashicorp/aws", version = "~> 5.0" }'),
       block('provider "aws" "main"'),
@@ -52,7 +62,7 @@ it('the scan of a Terraform Stack finds its providers, components and embedded s
     'a/main.tf': block('module "m"', 'source = "acme/a/aws"'),
     'b/b.tfstack.hcl': block('component "b"', 'source = "acme/b/aws"'),
   })
-  expect([callsOf(needs), providersOf(needs), needs.problems]).toEqual([
+  expect([listRemoteModuleCalls(needs), providersOf(needs), needs.problems]).toEqual([
     ['acme/a/aws', 'acme/old/aws 1.0.0', 'acme/b/aws'],
     ['hashicorp/aws ~> 5.0'],
     [],
@@ -61,7 +71,8 @@ it('the scan of a Terraform Stack finds its providers, components and embedded s
 
 describe('a Terragrunt unit', () => {
   const include = block('include "root"', 'path = find_in_parent_folders("root.hcl")', 'expose = true')
-  const read = (text: string, files: Files = {}) => readNeeds({ 'live/net/terragrunt.hcl': text, ...files }, 'live/net')
+  const read = (text: string, files: HclFilesByPath = {}) =>
+    scanRequirements({ 'live/net/terragrunt.hcl': text, ...files }, 'live/net')
 
   it.each([
     ['tfr:///acme/net/aws?version=1.0.0', 'default.example.test/acme/net/aws 1.0.0'],
@@ -82,7 +93,7 @@ describe('a Terragrunt unit', () => {
   ])('a Terragrunt unit with the source %s requires the module %s', async (source, call) => {
     const needs = await read(unit(source), { 'modules/net/main.tf': block('module "m"', 'source = "acme/local/aws"') })
     const bypasses = source.startsWith('tfr://other') ? [{ directHost: 'other.example.test' }] : []
-    expect([callsOf(needs), needs.problems]).toMatchObject([[call], bypasses])
+    expect([listRemoteModuleCalls(needs), needs.problems]).toMatchObject([[call], bypasses])
   })
 
   it("a unit's source can use the locals of included files and of read_terragrunt_config()", async () => {
@@ -98,13 +109,13 @@ describe('a Terragrunt unit', () => {
         'live/env.hcl': block('locals', 'ref = "v3"'),
       },
     )
-    expect([callsOf(needs), needs.problems]).toEqual([['github.com/a/b//live/net?ref=v3'], []])
+    expect([listRemoteModuleCalls(needs), needs.problems]).toEqual([['github.com/a/b//live/net?ref=v3'], []])
   })
 
   it('a unit inherits the source of an included file, unless it has its own', async () => {
     const files = { 'root.hcl': unit('github.com/a/root//#{path_relative_to_include()}') }
-    expect(callsOf(await read(include, files))).toEqual(['github.com/a/root//live/net'])
-    expect(callsOf(await read(include + unit('github.com/a/own'), files))).toEqual(['github.com/a/own'])
+    expect(listRemoteModuleCalls(await read(include, files))).toEqual(['github.com/a/root//live/net'])
+    expect(listRemoteModuleCalls(await read(include + unit('github.com/a/own'), files))).toEqual(['github.com/a/own'])
   })
 
   it('a unit adds its inputs, its own files and its generated files to the module', async () => {
@@ -123,7 +134,7 @@ describe('a Terragrunt unit', () => {
       'main.tf': block('terraform', block('required_providers', 'aws = ">= 4"', 'dns = { source = "acme/dns" }')),
       'calls.tf': block('module "m"', 'source = "a/b/c"', 'version = var.v'),
     })
-    expect([providersOf(inside).sort(), callsOf(inside), inside.problems]).toEqual([
+    expect([providersOf(inside).sort(), listRemoteModuleCalls(inside), inside.problems]).toEqual([
       ['acme/dns', 'hashicorp/aws 5.1.0', 'hashicorp/random', 'hashicorp/tls'],
       ['a/b/c 2.0.0'],
       [],
@@ -136,7 +147,7 @@ describe('a Terragrunt unit', () => {
     [include, ':1: the include block cannot be evaluated'],
     [unit('../gone'), ':2: the called directory ../gone does not exist'],
   ])('a Terragrunt source or include that cannot be followed is reported: %j', async (text, problem) => {
-    expect(problemsOf(await read(text))).toEqual([expect.stringContaining(problem)])
+    expect(formatScanProblems(await read(text))).toEqual([expect.stringContaining(problem)])
   })
 })
 
@@ -149,13 +160,13 @@ describe('a Terragrunt stack', () => {
   const root = { 'root.hcl': block('locals', 'base = "github.com/a/b"') }
 
   it("a remote unit gets the stack's values, and can include files above the stack", async () => {
-    const needs = await readNeeds(
+    const needs = await scanRequirements(
       { ...root, 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c//u', '"v1"') },
       'live',
     )
-    expect(callsOf(needs)).toEqual(['github.com/a/c//u'])
+    expect(listRemoteModuleCalls(needs)).toEqual(['github.com/a/c//u'])
     const inside = await follow(needs, { 'u/terragrunt.hcl': catalogUnit }, 'u')
-    expect([callsOf(inside), inside.problems]).toEqual([['github.com/a/b?ref=v1'], []])
+    expect([listRemoteModuleCalls(inside), inside.problems]).toEqual([['github.com/a/b?ref=v1'], []])
   })
 
   it('each unit of a stack has separate requirements, including those of its autoinclude block', async () => {
@@ -168,20 +179,20 @@ describe('a Terragrunt stack', () => {
           block('generate "v"', 'path = "v.tf"', `contents = "provider aws { version = \\"${version}\\" }"`),
         ),
       )
-    const needs = await readNeeds(
+    const needs = await scanRequirements(
       { 'live/terragrunt.stack.hcl': pinned('a', '4.0.0') + pinned('b', '5.0.0'), 'u/terragrunt.hcl': '' },
       'live',
     )
-    expect(runsOf(needs).map(providersOf)).toEqual([[], ['hashicorp/aws 4.0.0'], ['hashicorp/aws 5.0.0']])
+    expect(listInitRuns(needs).map(providersOf)).toEqual([[], ['hashicorp/aws 4.0.0'], ['hashicorp/aws 5.0.0']])
   })
 
   it('a file that only a remote unit reads is reported as not sent, not treated as missing', async () => {
-    const needs = await readNeeds({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
+    const needs = await scanRequirements({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
     const ref = (name: string) => ({
       'terragrunt.hcl': unit(`github.com/a/b?ref=#{try(file(find_in_parent_folders("${name}")), "v1")}`),
     })
-    expect(callsOf(await follow(needs, ref('ref.hcl')))).toEqual(['github.com/a/b?ref=v1'])
-    expect(problemsOf(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not sent')])
+    expect(listRemoteModuleCalls(await follow(needs, ref('ref.hcl')))).toEqual(['github.com/a/b?ref=v1'])
+    expect(formatScanProblems(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not sent')])
   })
 
   it('Terragrunt stacks may be nested at most 10 deep', async () => {
@@ -192,14 +203,16 @@ describe('a Terragrunt stack', () => {
       'units/u/terragrunt.hcl': catalogUnit,
       'loop/terragrunt.stack.hcl': stack('stack', '#{get_repo_root()}/loop', '1'),
     }
-    expect(callsOf(await readNeeds(files, 'live'))).toEqual(['github.com/a/b?ref=v2'])
-    expect(problemsOf(await readNeeds(files, 'loop'))).toEqual([expect.stringContaining('more than 10 stacks deep')])
+    expect(listRemoteModuleCalls(await scanRequirements(files, 'live'))).toEqual(['github.com/a/b?ref=v2'])
+    expect(formatScanProblems(await scanRequirements(files, 'loop'))).toEqual([
+      expect.stringContaining('more than 10 stacks deep'),
+    ])
   })
 })
 
 it('the scan stops and reports a problem after 20,000 nested module calls', async () => {
   const twice = (n: number) => ['a', 'b'].map((name) => block(`module "${name}"`, `source = "../${n + 1}"`)).join('')
   const files = Object.fromEntries(Array.from({ length: 40 }, (_, n) => [`${n}/main.tf`, twice(n)]))
-  const needs = await readNeeds({ ...files, '40/main.tf': '' }, '0')
-  expect(problemsOf(needs)).toEqual([expect.stringContaining('more than 20000 calls')])
+  const needs = await scanRequirements({ ...files, '40/main.tf': '' }, '0')
+  expect(formatScanProblems(needs)).toEqual([expect.stringContaining('more than 20000 calls')])
 })

@@ -2,7 +2,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
-import { readNeeds } from './read-needs.ts'
+import { scanRequirements } from './read-needs.ts'
 
 /** The start of an interpolation, which the linter rejects in a plain string. */
 const T = ['$', '{'].join('')
@@ -62,7 +62,7 @@ const TEXTS: Readonly<Record<string, string>> = {
 describe('the HCL parser', () => {
   it.each(Object.keys(TEXTS))('parses HCL with %s, and the block after it', async (name) => {
     const text = `${TEXTS[name] ?? ''}\nprovider "last" {}\n`
-    const { providers, problems } = await readNeeds({ 'main.tf': text })
+    const { providers, problems } = await scanRequirements({ 'main.tf': text })
     expect(problems).toEqual([])
     expect(providers.map(({ source }) => source.type)).toContain('last')
   })
@@ -106,7 +106,7 @@ describe('HCL syntax errors', () => {
   it.each(Object.entries(SYNTAX_ERRORS))(
     'a syntax error is reported on the right line for %s',
     async (_, [line, text]) => {
-      const { problems } = await readNeeds({ 'main.tf': text })
+      const { problems } = await scanRequirements({ 'main.tf': text })
       expect(problems).toMatchObject([{ file: 'main.tf', line, kind: 'syntax' }])
     },
   )

@@ -3,12 +3,19 @@ import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
-import type { Needs } from '../../../src/terraform/hcl/needs.ts'
+import type { InitRequirements } from '../../../src/terraform/hcl/needs.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
-import { callsOf, type Files, interpolated, problemsOf, readNeeds, runsOf } from './read-needs.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import {
+  expandInterpolationMarkers,
+  formatScanProblems,
+  type HclFilesByPath,
+  listInitRuns,
+  listRemoteModuleCalls,
+  scanRequirements,
+} from './read-needs.ts'
 
 const UNIT = 'live/app/terragrunt.hcl'
 const block = (head: string, ...lines: string[]) => `${head} {\n${lines.join('\n')}\n}\n`
@@ -24,21 +31,21 @@ const OVERWRITE = 'if_exists = "overwrite"'
 const UNKNOWN = 'get_platform()'
 
 /** What each run of `init` installs. */
-function installed(needs: Needs): string[] {
-  const runs = runsOf(needs).map((run) => [
+function installed(needs: InitRequirements): string[] {
+  const runs = listInitRuns(needs).map((run) => [
     ...run.providers.map(({ source, constraint = '' }) => `${source.type} ${constraint}`.trim()),
     ...run.locked.map(({ address, version }) => `${address.type} locked ${version}`),
-    ...callsOf({ ...run, separate: [] }),
+    ...listRemoteModuleCalls({ ...run, separate: [] }),
   ])
   return runs.map((items) => [...new Set(items)].sort().join(', ')).filter((run) => run !== '')
 }
 
 /** Runs `init` with the real Terragrunt. `client` is the body of a script, which may write to `$OUT`. */
-async function runTerragrunt(files: Files, client: string): Promise<Files> {
-  await using directory = await makeTempFolder()
+async function runTerragrunt(files: HclFilesByPath, client: string): Promise<HclFilesByPath> {
+  await using directory = await createTempDirectory()
   const at = (path: string) => join(directory.path, path)
   const script = `#!/bin/sh\n[ "$1" = init ] || exec echo OpenTofu v1.10.0\n${client}\n`
-  for (const [path, text] of Object.entries({ ...interpolated(files), tofu: script })) {
+  for (const [path, text] of Object.entries({ ...expandInterpolationMarkers(files), tofu: script })) {
     await mkdir(dirname(at(path)), { recursive: true })
     await writeFile(at(path), text, { mode: 0o755 })
   }
@@ -64,7 +71,7 @@ async function runTerragrunt(files: Files, client: string): Promise<Files> {
 }
 
 describe('the files in which Terragrunt runs init', () => {
-  const cases: [string, Files, string][] = [
+  const cases: [string, HclFilesByPath, string][] = [
     [
       'the generate attribute, from a file with an include',
       {
@@ -225,14 +232,14 @@ describe('the files in which Terragrunt runs init', () => {
   ]
 
   it.each(cases)('the scan finds the requirements of a Terragrunt unit that uses %s', async (_, files, expected) => {
-    const needs = await readNeeds(files, dirname(UNIT))
+    const needs = await scanRequirements(files, dirname(UNIT))
     expect([installed(needs), needs.problems]).toEqual([[expected], []])
   })
 
   it.runIf(hasPrograms('terragrunt')).each(cases)(
     'the real Terragrunt produces the same requirements for a unit that uses %s',
     async (_, files, expected) => {
-      const needs = await readNeeds(await runTerragrunt(files, 'cp -R . "$OUT"'))
+      const needs = await scanRequirements(await runTerragrunt(files, 'cp -R . "$OUT"'))
       expect([installed(needs), needs.problems]).toEqual([[expected], []])
     },
   )
@@ -241,9 +248,9 @@ describe('the files in which Terragrunt runs init', () => {
 it("a generated file can call a local module by its absolute path, even if the unit's source is remote", async () => {
   const call = generate('m.tf', heredoc(block('module "m"', 'source = "#{get_repo_root()}//modules/app"')))
   const files = { 'modules/app/main.tf': provider('a') }
-  const local = await readNeeds({ ...files, [UNIT]: call }, dirname(UNIT))
+  const local = await scanRequirements({ ...files, [UNIT]: call }, dirname(UNIT))
   expect([installed(local), local.problems]).toEqual([['a'], []])
-  const remote = await readNeeds(
+  const remote = await scanRequirements(
     { ...files, [UNIT]: call + block('terraform', 'source = "github.com/a/b"') },
     dirname(UNIT),
   )
@@ -261,7 +268,7 @@ describe('a variable of a Terragrunt unit', () => {
   }
   const wrong = { 'live/app/terraform.tfvars': 'v = { a = "wrong", b = "" }' }
   const text = '{ a = \\"ri\\", b = \\"ght\\" }'
-  const cases: [string, Files][] = [
+  const cases: [string, HclFilesByPath][] = [
     [
       'inputs that are merged deeply',
       { [UNIT]: `${include('merge_strategy = "deep"') + source()}inputs = { v = { b = "ght" } }\n` },
@@ -301,7 +308,7 @@ describe('a variable of a Terragrunt unit', () => {
   ]
 
   it.each(cases)("a Terragrunt unit's variable gets its value from %s", async (_, files) => {
-    const needs = await readNeeds(
+    const needs = await scanRequirements(
       { ...common, ...files, 'live/app/right.tfvars.redacted': common['live/app/right.tfvars'] },
       dirname(UNIT),
     )
@@ -318,7 +325,7 @@ describe('a variable of a Terragrunt unit', () => {
 })
 
 describe('unknown values in a Terragrunt unit', () => {
-  const read = (text: string, files: Files = {}) => readNeeds({ [UNIT]: text, ...files }, dirname(UNIT))
+  const read = (text: string, files: HclFilesByPath = {}) => scanRequirements({ [UNIT]: text, ...files }, dirname(UNIT))
   const when = (test: string, ...lines: string[]) => `%{ if ${test} }\n${lines.join('\n')}\n%{ endif }`
   const locals = block('locals', `os = ${UNKNOWN}`)
 
@@ -393,7 +400,7 @@ describe('unknown values in a Terragrunt unit', () => {
     'a Terragrunt setting that cannot be evaluated is reported as unknown, not as invalid: %j',
     async (text, reason) => {
       const needs = await read(text)
-      expect([...new Set(problemsOf(needs))]).toEqual([expect.stringContaining(reason)])
+      expect([...new Set(formatScanProblems(needs))]).toEqual([expect.stringContaining(reason)])
       expect(needs.problems.every(({ kind }) => kind === 'unknown')).toBe(true)
     },
   )

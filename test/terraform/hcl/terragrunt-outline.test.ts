@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { readDeclarations } from '../../../src/terraform/hcl/configuration-file.ts'
+import { readFileDeclarations } from '../../../src/terraform/hcl/configuration-file.ts'
 import { parseHcl } from '../../../src/terraform/hcl/hcl-syntax.ts'
-import { Outline } from '../../../src/terraform/hcl/terragrunt/outline.ts'
-import { interpolated } from './read-needs.ts'
+import { GeneratedHclOutline } from '../../../src/terraform/hcl/terragrunt/outline.ts'
+import { expandInterpolationMarkers } from './read-needs.ts'
 
 const marks = fc.array(
   fc.constantFrom('{', '}', '(', ']', '#', '//', '/*', '=', '<<E', ' ', 'version', '\\"', '\\\\', '$#{'),
@@ -32,10 +32,10 @@ const file = fc
 it('reducing a generated file to its outline preserves its declarations and their line numbers', () => {
   fc.assert(
     fc.property(file, (written) => {
-      const { text = '' } = interpolated({ text: written })
-      const outline = new Outline()
+      const { text = '' } = expandInterpolationMarkers({ text: written })
+      const outline = new GeneratedHclOutline()
       for (const chunk of text.split(/(?<=\n)/)) outline.append(chunk)
-      expect(readDeclarations(outline.parse())).toEqual(readDeclarations(parseHcl(text)))
+      expect(readFileDeclarations(outline.parse())).toEqual(readFileDeclarations(parseHcl(text)))
     }),
   )
 })

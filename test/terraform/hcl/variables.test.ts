@@ -4,15 +4,22 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { startReading } from '../../../src/terraform/hcl/needs.ts'
-import { readRoot } from '../../../src/terraform/hcl/root-needs.ts'
-import { findVariableArgument } from '../../../src/terraform/hcl/variable-arguments.ts'
+import { startRequirementScan } from '../../../src/terraform/hcl/needs.ts'
+import { scanRootRequirements } from '../../../src/terraform/hcl/root-needs.ts'
+import { findVarInCliArgs } from '../../../src/terraform/hcl/variable-arguments.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
-import { callsOf, type Files, interpolated, problemsOf, readNeeds, treeOf } from './read-needs.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import {
+  createTestSourceTree,
+  expandInterpolationMarkers,
+  formatScanProblems,
+  type HclFilesByPath,
+  listRemoteModuleCalls,
+  scanRequirements,
+} from './read-needs.ts'
 
 /** One variable `v`, how it is given, an expression that uses it, and the value of that expression. */
 interface Case {
@@ -73,7 +80,7 @@ const CASES: Readonly<Record<string, Case>> = {
 }
 
 /** One root with these cases. Each calls the directory `is/NUMBER-VALUE`, which exists only for the right value. */
-function createRoot(cases: readonly Case[]): { files: Files; environment: Files; called: string[] } {
+function createRoot(cases: readonly Case[]): { files: HclFilesByPath; environment: HclFilesByPath; called: string[] } {
   const files: Record<string, string> = {}
   const environment: Record<string, string> = {}
   const add = (to: Record<string, string>, key: string, text: string) => {
@@ -99,9 +106,9 @@ function createRoot(cases: readonly Case[]): { files: Files; environment: Files;
   return { files, environment, called: cases.map(({ is }, n) => `is/${n}-${is}`) }
 }
 
-async function read({ files, environment }: { files: Files; environment: Files }) {
-  const scan = startReading({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
-  await readRoot({ tree: treeOf(files, environment), path: '' }, scan)
+async function read({ files, environment }: { files: HclFilesByPath; environment: HclFilesByPath }) {
+  const scan = startRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
+  await scanRootRequirements({ tree: createTestSourceTree(files, environment), path: '' }, scan)
   return scan.needs
 }
 
@@ -109,13 +116,13 @@ describe('input variables', () => {
   it.each(Object.entries(CASES))('a variable gets the right value with %s', async (_, each) => {
     const root = createRoot([each])
     const needs = await read(root)
-    expect([problemsOf(needs), [...needs.called]]).toEqual([[], expect.arrayContaining(root.called)])
+    expect([formatScanProblems(needs), [...needs.called]]).toEqual([[], expect.arrayContaining(root.called)])
   })
 
   it.runIf(hasPrograms('tofu'))('the real OpenTofu gives the test variables the same values', async () => {
-    await using directory = await makeTempFolder()
+    await using directory = await createTempDirectory()
     const { files, environment, called } = createRoot(Object.values(CASES))
-    for (const [name, text] of Object.entries(interpolated(files))) {
+    for (const [name, text] of Object.entries(expandInterpolationMarkers(files))) {
       await mkdir(dirname(join(directory.path, name)), { recursive: true })
       await writeFile(join(directory.path, name), text)
     }
@@ -146,7 +153,7 @@ describe('input variables', () => {
   it("a variable's type is parsed from a string in .tf.json", async () => {
     const variable = { v: { type: 'object({ a = optional(string, "1") })', default: {} } }
     const text = JSON.stringify({ variable, module: { m: { source: 'a/b/c', version: '#{var.v.a}' } } })
-    expect(callsOf(await readNeeds({ 'main.tf.json': text }))).toEqual(['a/b/c 1'])
+    expect(listRemoteModuleCalls(await scanRequirements({ 'main.tf.json': text }))).toEqual(['a/b/c 1'])
   })
 
   it('-var in TF_CLI_ARGS passes any text, with any shell quoting', () => {
@@ -154,7 +161,7 @@ describe('input variables', () => {
       fc.property(fc.string(), (text) => {
         const escaped = text.replace(/[\\"' ]/g, '\\$&')
         for (const word of [`'${text.replaceAll("'", `'"'"'`)}'`, `"${escaped}"`, escaped])
-          expect(findVariableArgument('v', new Map([['TF_CLI_ARGS', `-var v=${word} -var w=1`]]))).toBe(text)
+          expect(findVarInCliArgs('v', new Map([['TF_CLI_ARGS', `-var v=${word} -var w=1`]]))).toBe(text)
       }),
     )
   })

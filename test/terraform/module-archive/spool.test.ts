@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { describe, expect, it } from 'vitest'
-import { Spool, writeAll } from '../../../src/terraform/module-archive/spool.ts'
+import { UnpackSpoolFile, writeAllBytes } from '../../../src/terraform/module-archive/spool.ts'
 
 const TEXT = 'a text that is longer than what the disk takes at one go'
 
@@ -28,14 +28,14 @@ class NearlyFullFile {
 describe('partial disk writes', () => {
   it('writeAllBytes continues a partial write at the right position', async () => {
     const file = new NearlyFullFile()
-    await writeAll(file.handle, Buffer.from(TEXT), 0)
-    await writeAll(file.handle, Buffer.from(TEXT), TEXT.length)
+    await writeAllBytes(file.handle, Buffer.from(TEXT), 0)
+    await writeAllBytes(file.handle, Buffer.from(TEXT), TEXT.length)
     expect([file.bytes.toString(), file.writes]).toEqual([TEXT + TEXT, 2 * Math.ceil(TEXT.length / 7)])
   })
 
   it('the spool file stores each file completely at its offset, despite partial writes', async () => {
     const file = new NearlyFullFile()
-    const spool = new Spool(file.handle, { limits: { unpackedBytes: 1_000, files: 2 }, packedBytes: 1_000 })
+    const spool = new UnpackSpoolFile(file.handle, { limits: { unpackedBytes: 1_000, files: 2 }, packedBytes: 1_000 })
     const content = async function* () {
       yield Buffer.from(TEXT.slice(0, 30))
       yield Buffer.from(TEXT.slice(30))

@@ -1,20 +1,20 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { layOutTree, type SourceEntry } from '../../../src/terraform/module-archive/tree-layout.ts'
-import { outcome, thrownBy } from '../protocol/only-mirror-errors.ts'
+import { type FileOrLinkEntry, flattenModuleTree } from '../../../src/terraform/module-archive/tree-layout.ts'
+import { catchMirrorError, resultOrMirrorError } from '../protocol/only-mirror-errors.ts'
 
 const LIMITS = { downloadBytes: 1_000, unpackedBytes: 1_000, files: 20 }
 
 /** `a/b` is a file, `a/b -> ../c` a link, `a/b => c` a hard link, from the root. */
-function entry(text: string): SourceEntry<string> {
+function entry(text: string): FileOrLinkEntry<string> {
   const [, path = '', arrow, target = ''] = /^(.*?)(?: (->|=>) (.*))?$/s.exec(text) ?? []
   if (arrow !== undefined) return { kind: 'link', path, target, from: arrow === '->' ? 'folder' : 'root' }
   return { kind: 'file', path, executable: path.endsWith('.sh'), size: 10, content: path }
 }
 
 function layOut(texts: readonly string[], stripTopDirectory = false) {
-  const { files, notes } = layOutTree(texts.map(entry), { limits: LIMITS, stripTopDirectory })
+  const { files, notes } = flattenModuleTree(texts.map(entry), { limits: LIMITS, stripTopDirectory })
   return { files: [...files].map(([path, { content }]) => (path === content ? path : `${path}=${content}`)), notes }
 }
 
@@ -23,7 +23,8 @@ describe('flattenModuleTree', () => {
     const texts = ['b', 'é', 'a.b', 'a/b', './a-b', '.git/config', 'sub/.git', 'run.sh', 'Z']
     expect(layOut(texts).files).toEqual(['Z', 'a-b=./a-b', 'a.b', 'a/b', 'b', 'run.sh', 'é'])
     expect(
-      layOutTree([entry('run.sh')], { limits: LIMITS, stripTopDirectory: false }).files.get('run.sh')?.executable,
+      flattenModuleTree([entry('run.sh')], { limits: LIMITS, stripTopDirectory: false }).files.get('run.sh')
+        ?.executable,
     ).toBe(true)
   })
 
@@ -64,7 +65,7 @@ describe('flattenModuleTree', () => {
 
   it('treats an empty file entry with files below it as a directory', () => {
     const empty = { ...entry('d'), size: 0 }
-    const { files } = layOutTree([empty, entry('d/f'), empty], { limits: LIMITS, stripTopDirectory: false })
+    const { files } = flattenModuleTree([empty, entry('d/f'), empty], { limits: LIMITS, stripTopDirectory: false })
     expect([...files.keys()]).toEqual(['d/f'])
   })
 
@@ -81,32 +82,32 @@ describe('flattenModuleTree', () => {
     [],
     ['.git/HEAD'],
   ])('rejects a module whose paths escape the tree, conflict or contain no file: %j', (...texts) => {
-    expect(thrownBy(() => layOut(texts)).code).toBe('MODULE_INVALID')
+    expect(catchMirrorError(() => layOut(texts)).code).toBe('MODULE_INVALID')
   })
 
   it('strips the only top-level directory for //*, and rejects other top-level entries', () => {
     expect(layOut(['top/a', 'top/b/c', 'top/l -> b'], true).files).toEqual(['a=top/a', 'b/c=top/b/c', 'l/c=top/b/c'])
-    expect(thrownBy(() => layOut(['top/a', 'x'], true)).message).toContain('one directory at the top')
-    expect(thrownBy(() => layOut(['x'], true)).code).toBe('MODULE_INVALID')
+    expect(catchMirrorError(() => layOut(['top/a', 'x'], true)).message).toContain('one directory at the top')
+    expect(catchMirrorError(() => layOut(['x'], true)).code).toBe('MODULE_INVALID')
   })
 
   it('counts copies of linked files towards the limits', () => {
-    expect(thrownBy(() => layOut(Array.from({ length: 21 }, (_, i) => `f${i}`))).message).toContain(
+    expect(catchMirrorError(() => layOut(Array.from({ length: 21 }, (_, i) => `f${i}`))).message).toContain(
       'more than 20 files',
     )
     const doubling = Array.from({ length: 9 }, (_, i) => [`d${i}/a -> ../d${i + 1}`, `d${i}/b -> ../d${i + 1}`]).flat()
-    expect(thrownBy(() => layOut([...doubling, 'd9/f'])).message).toContain('more than 20 files')
+    expect(catchMirrorError(() => layOut([...doubling, 'd9/f'])).message).toContain('more than 20 files')
     const empty = Array.from({ length: 9 }, (_, i) => [`d${i}/a -> ../d${i + 1}`, `d${i}/b -> ../d${i + 1}`]).flat()
-    expect(thrownBy(() => layOut([...empty, 'd9/l -> gone'])).code).toBe('MODULE_INVALID')
-    const big = { ...entry('f'), size: 1_001 } as SourceEntry<string>
-    const tooMuch = outcome(() => layOutTree([big], { limits: LIMITS, stripTopDirectory: false }))
+    expect(catchMirrorError(() => layOut([...empty, 'd9/l -> gone'])).code).toBe('MODULE_INVALID')
+    const big = { ...entry('f'), size: 1_001 } as FileOrLinkEntry<string>
+    const tooMuch = resultOrMirrorError(() => flattenModuleTree([big], { limits: LIMITS, stripTopDirectory: false }))
     expect(isMirrorError(tooMuch) && tooMuch.message).toContain('more than 1000 bytes')
   })
 
   it('rejects excessive link chains and directory depth without a stack overflow', () => {
     const limits = { ...LIMITS, unpackedBytes: 1e9, files: 50_000 }
-    const getRejection = (entries: readonly SourceEntry<string>[]) =>
-      thrownBy(() => layOutTree(entries, { limits, stripTopDirectory: false }))
+    const getRejection = (entries: readonly FileOrLinkEntry<string>[]) =>
+      catchMirrorError(() => flattenModuleTree(entries, { limits, stripTopDirectory: false }))
     const chain = Array.from({ length: 6_000 }, (_, i) => entry(`d${i}/l -> ../d${i + 1}`))
     expect(getRejection([...chain, entry('d6000/f')])).toMatchObject({
       code: 'MODULE_INVALID',
@@ -125,7 +126,7 @@ describe('flattenModuleTree', () => {
     const links = Array.from({ length: 5_000 }, (_, i) => entry(`sub/of/it/l${i} -> ../../../real/of/it/f`))
     const deep = `${'x/'.repeat(250)}f`
     const entries = [...links, entry('real/of/it/f'), entry(deep)]
-    const { files } = layOutTree(entries, { limits, stripTopDirectory: false })
+    const { files } = flattenModuleTree(entries, { limits, stripTopDirectory: false })
     expect([files.size, files.get(deep)?.content]).toEqual([5_002, deep])
   })
 
@@ -138,7 +139,7 @@ describe('flattenModuleTree', () => {
     )
     fc.assert(
       fc.property(fc.array(text, { maxLength: 8 }), fc.boolean(), (texts, single) => {
-        const result = outcome(() => layOut(texts, single))
+        const result = resultOrMirrorError(() => layOut(texts, single))
         if (isMirrorError(result)) return
         for (const file of result.files) expect(file).not.toMatch(/^\/|\.\.|(^|\/)\.git(\/|=|$)/)
       }),

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { unpackArchive } from '../../../src/terraform/module-archive/unpack.ts'
-import { unpackInThread } from '../../../src/terraform/module-archive/unpack-thread.ts'
+import { unpackModuleArchive } from '../../../src/terraform/module-archive/unpack.ts'
+import { unpackModuleInWorker } from '../../../src/terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../src/terraform/protocol/module-source.ts'
-import { SourceFolder } from '../../fixtures/archive-fixture.ts'
+import { TempSourceDirectory } from '../../fixtures/archive-fixture.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
 const LIMITS = { unpackedBytes: 200_000_000, files: 1_000 }
@@ -22,11 +22,11 @@ const FILES = {
 }
 
 let directory: string
-let source: SourceFolder
+let source: TempSourceDirectory
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'terramirror-unpack-'))
-  source = await SourceFolder.create(FILES)
+  source = await TempSourceDirectory.create(FILES)
 })
 afterAll(async () => {
   await source[Symbol.asyncDispose]()
@@ -38,7 +38,12 @@ async function unpack(bytes: Buffer, options: { limits?: typeof LIMITS; stated?:
   const path = join(directory, `archive-${++jobs}`)
   const spoolPath = join(directory, `spool-${jobs}`)
   await writeFile(path, bytes)
-  const entries = await unpackArchive({ path, spoolPath, stated: options.stated, limits: options.limits ?? LIMITS })
+  const entries = await unpackModuleArchive({
+    path,
+    spoolPath,
+    stated: options.stated,
+    limits: options.limits ?? LIMITS,
+  })
   const spool = await readFile(spoolPath)
   return Object.fromEntries(
     entries.map((entry) => [
@@ -95,7 +100,7 @@ describe('unpackModuleArchive', () => {
   })
 
   it('reads hard links, and unpacks a pipe as an empty file as clients do', async () => {
-    await using linked = await SourceFolder.create({ a: 'one', b: 'x' })
+    await using linked = await TempSourceDirectory.create({ a: 'one', b: 'x' })
     linked.run('ln', 'a', 'hard')
     expect(await unpack(linked.run('tar', '-c', 'a', 'hard'))).toEqual({ a: 'one', hard: { link: 'a' } })
     linked.run('mkfifo', 'pipe')
@@ -130,7 +135,7 @@ describe('unpackModuleArchive', () => {
     await expect(unpack(tarOf('pax'), { limits: { ...LIMITS, unpackedBytes: 50 } })).rejects.toThrow(
       /more than 50 bytes/,
     )
-    await using zeros = await SourceFolder.create()
+    await using zeros = await TempSourceDirectory.create()
     await truncate(join(zeros.path, 'zeros'), 0).catch(() => writeFile(join(zeros.path, 'zeros'), ''))
     await truncate(join(zeros.path, 'zeros'), 100_000_000)
     await expect(unpack(zeros.run('tar', '-cz', 'zeros'))).rejects.toThrow(/200 times/)
@@ -145,7 +150,7 @@ describe('unpackModuleArchive', () => {
   })
 
   withArchivers('rejects a bzip2 bomb without unpacking all of it', async () => {
-    await using zeros = await SourceFolder.create({ zeros: '' })
+    await using zeros = await TempSourceDirectory.create({ zeros: '' })
     await truncate(join(zeros.path, 'zeros'), 20_000_000_000)
     const header = zeros.run('sh', '-c', 'tar --format=gnu -c zeros | head -c 512 | bzip2')
     const block = execFileSync('sh', ['-c', 'head -c 40000000 /dev/zero | bzip2'])
@@ -159,7 +164,7 @@ describe('unpackModuleArchive', () => {
 
   it("limits an archive's directories to twice the file limit", async () => {
     const limits = { ...LIMITS, files: 3 }
-    await using directories = await SourceFolder.create()
+    await using directories = await TempSourceDirectory.create()
     for (const name of ['a', 'b', 'c', 'd', 'e', 'f', 'g']) await mkdir(join(directories.path, name))
     const tar = (...names: string[]) => directories.run('tar', '-c', ...names)
     expect(await unpack(tar('a', 'b', 'c', 'd', 'e', 'f'), { limits })).toEqual({})
@@ -175,10 +180,16 @@ describe('unpackModuleInWorker', () => {
     const path = join(directory, 'threaded')
     await writeFile(path, tarOf('pax', '-z'))
     const job = { path, stated: undefined, limits: LIMITS }
-    const entries = await unpackInThread({ ...job, spoolPath: join(directory, 's1') }, AbortSignal.timeout(30_000))
+    const entries = await unpackModuleInWorker(
+      { ...job, spoolPath: join(directory, 's1') },
+      AbortSignal.timeout(30_000),
+    )
     expect(entries.map((entry) => entry.path)).toContain('./bin/run.sh')
     const limits = { ...LIMITS, files: 1 }
-    const rejected = unpackInThread({ ...job, limits, spoolPath: join(directory, 's2') }, AbortSignal.timeout(30_000))
+    const rejected = unpackModuleInWorker(
+      { ...job, limits, spoolPath: join(directory, 's2') },
+      AbortSignal.timeout(30_000),
+    )
     await expect(rejected).rejects.toThrow(/more than 1 files/)
   })
 
@@ -187,7 +198,7 @@ describe('unpackModuleInWorker', () => {
     const path = join(directory, 'slow')
     await writeFile(path, tarOf('pax', '-j'))
     const job = { path, spoolPath: join(directory, 's3'), stated: undefined, limits: LIMITS }
-    const running = unpackInThread(job, controller.signal)
+    const running = unpackModuleInWorker(job, controller.signal)
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')
   })

@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { parseDownloadDocument } from '../../../src/terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../src/terraform/protocol/download-document.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
-import { describeVectors, readJsonVector } from './vectors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { describeWithTestVectors, readJsonTestVector } from './vectors.ts'
 
 const documentUrl = 'https://reg.example.test/api/tf/acme/widget/1.2.0/download/linux/amd64?token=s3cret'
 const source = { documentUrl, platform: parsePlatform('linux_amd64') }
@@ -23,11 +23,11 @@ const complete = {
 }
 
 function parse(changes: Record<string, unknown> = {}) {
-  return parseDownloadDocument({ ...complete, ...changes }, source)
+  return parseDownloadMetadata({ ...complete, ...changes }, source)
 }
 
 function expectRejection(changes: Record<string, unknown>) {
-  const error = thrownBy(() => parse(changes))
+  const error = catchMirrorError(() => parse(changes))
   expect(error.code).toBe('UPSTREAM_INVALID')
   expect(error.fields).toMatchObject({
     host: 'reg.example.test',
@@ -40,7 +40,7 @@ function expectRejection(changes: Record<string, unknown>) {
 describe('parseDownloadMetadata', () => {
   it("keeps every field of the origin's download metadata", () => {
     const body = { ...complete, unknown: { kept: true } }
-    expect(parseDownloadDocument(body, source)).toEqual({
+    expect(parseDownloadMetadata(body, source)).toEqual({
       kind: 'published',
       platform: { os: 'linux', arch: 'amd64' },
       filename: complete.filename,
@@ -186,7 +186,7 @@ describe('parseDownloadMetadata', () => {
     )
     fc.assert(
       fc.property(body, (value) => {
-        const document = outcome(() => parseDownloadDocument(value, source))
+        const document = resultOrMirrorError(() => parseDownloadMetadata(value, source))
         return !isMirrorError(document) || document.is('UPSTREAM_INVALID')
       }),
       { numRuns: 1000 },
@@ -198,10 +198,10 @@ describe('parseDownloadMetadata', () => {
     const changes = fc.record({ download_url: text, shasums_url: text, protocols: fc.array(fc.string()) })
     fc.assert(
       fc.property(changes, fc.dictionary(fc.string(), fc.jsonValue()), (some, more) => {
-        const first = outcome(() => parseDownloadDocument({ ...more, ...complete, ...some }, source))
+        const first = resultOrMirrorError(() => parseDownloadMetadata({ ...more, ...complete, ...some }, source))
         if (isMirrorError(first)) return
         const printed: unknown = JSON.parse(JSON.stringify(first.document))
-        expect(JSON.stringify(parseDownloadDocument(printed, source))).toBe(JSON.stringify(first))
+        expect(JSON.stringify(parseDownloadMetadata(printed, source))).toBe(JSON.stringify(first))
       }),
     )
   })
@@ -217,12 +217,12 @@ describe('parseDownloadMetadata', () => {
       { signing_keys: keys },
       { packages },
     ]) {
-      expect(cpuMs(() => outcome(() => parse(changes)))).toBeLessThan(2000)
+      expect(measureCpuMs(() => resultOrMirrorError(() => parse(changes)))).toBeLessThan(2000)
     }
   })
 })
 
-describeVectors('real download metadata', () => {
+describeWithTestVectors('real download metadata', () => {
   const derived = 'opentofu-registry/v1-derived/v1/providers'
   it.each([
     [
@@ -292,7 +292,7 @@ describeVectors('real download metadata', () => {
       'terraform-provider-curl_0.7.0_darwin_amd64.zip',
     ],
   ])('the real download metadata %s is parsed completely', (path, platform, keys, filename) => {
-    const document = parseDownloadDocument(readJsonVector(path), { documentUrl, platform: parsePlatform(platform) })
+    const document = parseDownloadMetadata(readJsonTestVector(path), { documentUrl, platform: parsePlatform(platform) })
     expect(document.filename).toBe(filename)
     expect(document.shasum).toMatch(/^[0-9a-f]{64}$/)
     expect(document.signingKeys).toHaveLength(keys)
@@ -303,10 +303,10 @@ describeVectors('real download metadata', () => {
   })
 
   it("OpenTofu's `packages` field gives hashes only for the platforms that it lists", () => {
-    const body = readJsonVector('responses/registry.opentofu.org/docs_download_with_packages.json')
-    expect(parseDownloadDocument(body, source).statedHashes).toEqual([])
+    const body = readJsonTestVector('responses/registry.opentofu.org/docs_download_with_packages.json')
+    expect(parseDownloadMetadata(body, source).statedHashes).toEqual([])
     const darwin = { ...(body as object), os: 'darwin' }
-    const document = parseDownloadDocument(darwin, { documentUrl, platform: parsePlatform('darwin_amd64') })
+    const document = parseDownloadMetadata(darwin, { documentUrl, platform: parsePlatform('darwin_amd64') })
     expect(document.statedHashes).toEqual([
       'zh:fa36a9bfe2f1532af36af30ab607f2858aef6ae73754349123fe140f9bef0701',
       'h1:yZ6W9xVRg/J+CsYC5zefHGnaygOxVVCk34uidFslHV4=',

@@ -5,18 +5,18 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import {
   formatGitClientConfiguration,
-  GIT_TARGETS,
-  type GitTarget,
+  GIT_CONFIG_TARGETS,
+  type GitConfigTarget,
 } from '../../../src/terraform/protocol/git-client-configuration.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-folder.ts'
 
 const hosts = { 'github.com': {}, 'git.acme.example:8443': {} }
 const options = { baseUrl: 'https://mirror.example/x/', hosts, client: 'terraform' } as const
 
 /** The variables that a CI system gives to `init`. Only a pod has them from its start: it checks nothing out. */
-function variablesOf(target: GitTarget, text: string): Record<string, string> {
+function variablesOf(target: GitConfigTarget, text: string): Record<string, string> {
   if (target === 'gitconfig') return {}
   const parsed = parse(text)
   if (target === 'github') return parsed[0].env
@@ -27,7 +27,8 @@ function variablesOf(target: GitTarget, text: string): Record<string, string> {
 }
 
 test("the git settings for CI do not apply to the job's own checkout", () => {
-  const print = (target: GitTarget) => parse(formatGitClientConfiguration({ ...options, target, hasPrivateCa: false }))
+  const print = (target: GitConfigTarget) =>
+    parse(formatGitClientConfiguration({ ...options, target, hasPrivateCa: false }))
   expect(print('github')).toEqual([{ run: 'terraform init', env: expect.any(Object) }])
   expect(Object.keys(print('gitlab'))).toEqual(['before_script'])
 })
@@ -40,10 +41,10 @@ const URLS = {
   'https://gitlab.com/a/b': 'https://gitlab.com/a/b',
 }
 
-test.runIf(hasPrograms('git')).each(GIT_TARGETS)(
+test.runIf(hasPrograms('git')).each(GIT_CONFIG_TARGETS)(
   'with the %s settings, git fetches every URL form from the mirror, but pushes to the original host',
   async (target) => {
-    await using directory = await makeTempFolder()
+    await using directory = await createTempDirectory()
     const file = join(directory.path, 'gitconfig')
     const text = formatGitClientConfiguration({ ...options, target, hasPrivateCa: true })
     await writeFile(file, target === 'gitconfig' ? text : '')

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { displayHostname, parseHostname, splitHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
 
 const CANONICAL = /^[a-z0-9-]+(\.[a-z0-9-]+)*(:\d+)?$/
 
@@ -107,11 +107,11 @@ describe('parseHostname', () => {
     `${'abcdefg.'.repeat(32)}test`,
     'a'.repeat(1000),
   ])('rejects the invalid registry host %j with HOSTILE_INPUT', (text) => {
-    expect(thrownBy(() => parseHostname(text)).code).toBe('HOSTILE_INPUT')
+    expect(catchMirrorError(() => parseHostname(text)).code).toBe('HOSTILE_INPUT')
   })
 
   it('does not reveal the password of user:password@host in its error', () => {
-    const error = thrownBy(() => parseHostname('user:s3cret@example.com'))
+    const error = catchMirrorError(() => parseHostname('user:s3cret@example.com'))
     expect(JSON.stringify([error.message, error.fields])).not.toContain('s3cret')
   })
 
@@ -160,7 +160,7 @@ describe('parseHostname', () => {
     )
     fc.assert(
       fc.property(text, (input) => {
-        const hostname = outcome(() => parseHostname(input))
+        const hostname = resultOrMirrorError(() => parseHostname(input))
         if (isMirrorError(hostname)) return hostname.is('HOSTILE_INPUT')
         expect(hostname).toMatch(CANONICAL)
         expect(parseHostname(hostname)).toBe(hostname)
@@ -180,7 +180,7 @@ describe('parseHostname', () => {
       '@'.repeat(1e6),
       `xn--${'9'.repeat(1e6)}`,
     ]) {
-      expect(cpuMs(() => thrownBy(() => parseHostname(text)))).toBeLessThan(2000)
+      expect(measureCpuMs(() => catchMirrorError(() => parseHostname(text)))).toBeLessThan(2000)
     }
   })
 })

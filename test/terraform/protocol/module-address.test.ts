@@ -6,7 +6,7 @@ import {
   parseModuleAddress,
   parseModuleAddressText,
 } from '../../../src/terraform/protocol/module-address.ts'
-import { outcome, thrownBy } from './only-mirror-errors.ts'
+import { catchMirrorError, resultOrMirrorError } from './only-mirror-errors.ts'
 
 const PARTS = { hostname: 'reg.test', namespace: 'acme', name: 'net', targetSystem: 'aws' }
 
@@ -25,7 +25,7 @@ describe('parseModuleAddress', () => {
     { targetSystem: 'AWS' },
     { targetSystem: 'a-b' },
   ])("rejects a module address outside Terraform's grammar: %j", (part) => {
-    expect(thrownBy(() => parseModuleAddress({ ...PARTS, ...part })).code).toBe('INVALID_ADDRESS')
+    expect(catchMirrorError(() => parseModuleAddress({ ...PARTS, ...part })).code).toBe('INVALID_ADDRESS')
   })
 
   it.each([
@@ -36,7 +36,7 @@ describe('parseModuleAddress', () => {
     { namespace: 'a'.repeat(500) },
     { hostname: '127.0.0.1' },
   ])('rejects a malicious module address with HOSTILE_INPUT: %j', (part) => {
-    expect(thrownBy(() => parseModuleAddress({ ...PARTS, ...part })).code).toBe('HOSTILE_INPUT')
+    expect(catchMirrorError(() => parseModuleAddress({ ...PARTS, ...part })).code).toBe('HOSTILE_INPUT')
   })
 
   it('parses a formatted module address back to itself, and throws only MirrorError', () => {
@@ -46,7 +46,7 @@ describe('parseModuleAddress', () => {
     )
     fc.assert(
       fc.property(text, (input) => {
-        const address = outcome(() => parseModuleAddressText(input))
+        const address = resultOrMirrorError(() => parseModuleAddressText(input))
         if (!isMirrorError(address)) expect(parseModuleAddressText(formatModuleAddress(address))).toEqual(address)
       }),
     )

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { type ModuleDownloadResponse, parseModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
 import { formatModuleSource } from '../../../src/terraform/protocol/module-source.ts'
-import { thrownBy } from './only-mirror-errors.ts'
+import { catchMirrorError } from './only-mirror-errors.ts'
 
 const ENDPOINT = new URL('https://reg.test/api/v1/modules/acme/net/aws/1.0.0/download')
 
@@ -55,7 +55,7 @@ describe('parseModuleLocation', () => {
   it.each([{}, { header: '' }, { status: 200, body: '[]' }, { status: 200, body: '{"location":7}' }])(
     'treats a response without a location as invalid, not as a missing module: %j',
     (parts) => {
-      const error = thrownBy(() => parseModuleLocation(response(parts)))
+      const error = catchMirrorError(() => parseModuleLocation(response(parts)))
       expect(error.code).toBe('UPSTREAM_INVALID')
       expect(error.message).toContain('no location')
     },
@@ -64,7 +64,7 @@ describe('parseModuleLocation', () => {
   it.each(['files/x.tgz', 'hashicorp/consul/aws', 's3::https://s3.amazonaws.com/x.zip', 'hg::https://h.test/x'])(
     'rejects the unsupported module location %s',
     (header) => {
-      expect(thrownBy(() => parseModuleLocation(response({ header }))).code).toBe('MODULE_SOURCE_REFUSED')
+      expect(catchMirrorError(() => parseModuleLocation(response({ header }))).code).toBe('MODULE_SOURCE_REFUSED')
     },
   )
 })

@@ -5,14 +5,14 @@ import { formatSourceChecksum } from '../../../src/terraform/protocol/module-che
 import { parseModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
 import {
   formatModuleSource,
-  type ModuleSource,
+  type ParsedModuleSource,
   parseModuleSource,
 } from '../../../src/terraform/protocol/module-source.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
-import { describeVectors, readJsonVector } from './vectors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { describeWithTestVectors, readJsonTestVector } from './vectors.ts'
 
 /** A short text for comparison. */
-function show(source: ModuleSource): string {
+function show(source: ParsedModuleSource): string {
   switch (source.kind) {
     case 'local':
       return `local ${source.path}`
@@ -116,7 +116,7 @@ describe('parseModuleSource', () => {
     ['files/x.tgz', ''],
     ['', ''],
   ])('rejects the module source %s, and names its scheme without revealing secrets', (text, scheme) => {
-    const error = thrownBy(() => parseModuleSource(text))
+    const error = catchMirrorError(() => parseModuleSource(text))
     expect(error.is('MODULE_SOURCE_REFUSED')).toBe(true)
     expect(error.fields).toMatchObject({ scheme })
     expect(error.message).not.toMatch(/secret|c2VjcmV0/)
@@ -163,7 +163,7 @@ describe('parseModuleSource', () => {
   it('parsing a formatted source gives the same source', () => {
     fc.assert(
       fc.property(anySource, (text) => {
-        const first = outcome(() => parseModuleSource(text))
+        const first = resultOrMirrorError(() => parseModuleSource(text))
         if (isMirrorError(first)) return
         expect(parse(formatModuleSource(first))).toBe(show(first))
       }),
@@ -173,12 +173,12 @@ describe('parseModuleSource', () => {
 
   it('parses huge module sources quickly, and throws only MirrorError', () => {
     for (const text of ['a/'.repeat(500_000), 'git::'.repeat(200_000), '?&'.repeat(500_000), '//'.repeat(500_000)]) {
-      expect(cpuMs(() => outcome(() => parseModuleSource(text)))).toBeLessThan(500)
+      expect(measureCpuMs(() => resultOrMirrorError(() => parseModuleSource(text)))).toBeLessThan(500)
     }
   })
 })
 
-describeVectors('real module sources', () => {
+describeWithTestVectors('real module sources', () => {
   interface Forms {
     readonly x_terraform_get_values: readonly { readonly value: string; readonly kind: string }[]
     readonly module_source_strings: readonly { readonly value: string }[]
@@ -186,12 +186,12 @@ describeVectors('real module sources', () => {
   }
   let forms: Forms
   beforeAll(() => {
-    forms = readJsonVector('responses/module-source-forms.json') as Forms
+    forms = readJsonTestVector('responses/module-source-forms.json') as Forms
   })
 
   it('short forms of module sources are expanded as in go-getter', () => {
     for (const { given, expands_to } of forms.go_getter_detection) {
-      const [a, b] = [given, expands_to].map((text) => outcome(() => parse(text)))
+      const [a, b] = [given, expands_to].map((text) => resultOrMirrorError(() => parse(text)))
       if (isMirrorError(a) && isMirrorError(b)) expect(a.fields).toEqual(b.fields)
       else expect(a).toBe(b)
     }
@@ -218,7 +218,7 @@ describeVectors('real module sources', () => {
     const endpoint = new URL('https://reg.test/v1/modules/a/b/c/1.0.0/download')
     for (const { value, kind } of forms.x_terraform_get_values) {
       const response = { status: 204, header: value, body: Buffer.alloc(0), endpoint }
-      const result = outcome(() => show(parseModuleLocation(response).source))
+      const result = resultOrMirrorError(() => show(parseModuleLocation(response).source))
       const summary = isMirrorError(result)
         ? `refused ${'scheme' in result.fields ? result.fields.scheme : '?'}`
         : result
@@ -230,7 +230,7 @@ describeVectors('real module sources', () => {
   it('real module sources have the expected counts by kind and by rejected scheme', () => {
     const tally: Record<string, number> = {}
     for (const { value } of forms.module_source_strings) {
-      const result = outcome(() => parseModuleSource(value))
+      const result = resultOrMirrorError(() => parseModuleSource(value))
       const kind = isMirrorError(result)
         ? `refused ${'scheme' in result.fields ? result.fields.scheme : '?'}`
         : result.kind

@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest'
 import { parseModuleVersions } from '../../../src/terraform/protocol/module-versions.ts'
 import { parseModuleVersion, parseVersion, sortVersions } from '../../../src/terraform/protocol/versions/version.ts'
 import { sharedData } from '../../shared-data.ts'
-import { outcome, thrownBy } from './only-mirror-errors.ts'
-import { describeVectors, readJsonVector } from './vectors.ts'
+import { catchMirrorError, resultOrMirrorError } from './only-mirror-errors.ts'
+import { describeWithTestVectors, readJsonTestVector } from './vectors.ts'
 
 const SOURCE = { host: 'reg.test', upstreamUrl: 'https://reg.test/v1/modules/a/b/c/versions?x=secret' }
 
@@ -81,7 +81,7 @@ describe('parseModuleVersions', () => {
   it.each([null, {}, { modules: [] }, { modules: [null] }, { modules: [{ versions: {} }] }, { versions: [] }])(
     "rejects %j as a version list, without revealing the URL's query",
     (body) => {
-      const error = thrownBy(() => parseModuleVersions(body, SOURCE))
+      const error = catchMirrorError(() => parseModuleVersions(body, SOURCE))
       expect(error.code).toBe('UPSTREAM_INVALID')
       expect(error.message).not.toContain('secret')
     },
@@ -89,7 +89,7 @@ describe('parseModuleVersions', () => {
 
   it('throws only a MirrorError, and every listed version is canonical', () => {
     fc.assert(
-      fc.property(fc.jsonValue(), (body) => void outcome(() => parseModuleVersions(body, SOURCE))),
+      fc.property(fc.jsonValue(), (body) => void resultOrMirrorError(() => parseModuleVersions(body, SOURCE))),
       { numRuns: 500 },
     )
     fc.assert(
@@ -105,7 +105,7 @@ describe('parseModuleVersions', () => {
   })
 })
 
-describeVectors('the module files of the OpenTofu registry', () => {
+describeWithTestVectors('the module files of the OpenTofu registry', () => {
   const root = sharedData('vectors/opentofu-registry/modules/')
 
   it('every real module version is either listed or reported as a problem', () => {
@@ -113,7 +113,9 @@ describeVectors('the module files of the OpenTofu registry', () => {
     expect(files).toHaveLength(24)
     let total = 0
     for (const file of files) {
-      const { versions } = readJsonVector(`opentofu-registry/modules/${file}`) as { versions: { version: string }[] }
+      const { versions } = readJsonTestVector(`opentofu-registry/modules/${file}`) as {
+        versions: { version: string }[]
+      }
       const result = parseModuleVersions({ modules: [{ versions }] }, SOURCE)
       const problems = result.problems.reduce((sum, text) => sum + Number(/^and (\d+) more/.exec(text)?.[1] ?? 1), 0)
       expect(result.versions.length + problems, file).toBe(versions.length)

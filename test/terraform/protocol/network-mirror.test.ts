@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { indexDocument, versionDocument } from '../../../src/terraform/protocol/network-mirror.ts'
+import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../src/terraform/protocol/network-mirror.ts'
 import {
   assertSha256,
   type PackageHash,
   parsePackageHash,
-  zipHash,
+  toZhHash,
 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
@@ -15,26 +15,26 @@ function h1(letter: string): PackageHash {
   return hash
 }
 
-const zh = zipHash(assertSha256('a'.repeat(64)))
+const zh = toZhHash(assertSha256('a'.repeat(64)))
 const linux = parsePlatform('linux_amd64')
 const darwin = parsePlatform('darwin_arm64')
 
 describe('buildMirrorIndexJson', () => {
   it('lists each version once, ascending', () => {
     const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+b1', '1.10.0'].map(assertVersion)
-    expect(JSON.stringify(indexDocument(versions))).toBe(
+    expect(JSON.stringify(buildMirrorIndexJson(versions))).toBe(
       '{"versions":{"1.9.0-beta.1":{},"1.9.0":{},"1.9.0+b1":{},"1.10.0":{}}}',
     )
   })
 
   it('gives an empty object, never null, if there are no versions', () => {
-    expect(indexDocument([])).toEqual({ versions: {} })
+    expect(buildMirrorIndexJson([])).toEqual({ versions: {} })
   })
 })
 
 describe('buildMirrorVersionJson', () => {
   it('sorts platforms, removes duplicate hashes, and lists zh before h1', () => {
-    const document = versionDocument([
+    const document = buildMirrorVersionJson([
       { platform: linux, url: 'a.zip', hashes: [h1('B'), zh, h1('A'), zh] },
       { platform: darwin, url: 'b.zip', hashes: [zh] },
     ])
@@ -49,13 +49,13 @@ describe('buildMirrorVersionJson', () => {
   })
 
   it('builds a valid VERSION.json without archives, so that clients try their next source', () => {
-    expect(versionDocument([])).toEqual({ archives: {} })
+    expect(buildMirrorVersionJson([])).toEqual({ archives: {} })
   })
 
   it('throws for an archive without a hash or URL, and for a duplicate platform', () => {
-    expect(() => versionDocument([{ platform: linux, url: 'a.zip', hashes: [] }])).toThrow('without a hash')
-    expect(() => versionDocument([{ platform: linux, url: '', hashes: [zh] }])).toThrow('without a URL')
+    expect(() => buildMirrorVersionJson([{ platform: linux, url: 'a.zip', hashes: [] }])).toThrow('without a hash')
+    expect(() => buildMirrorVersionJson([{ platform: linux, url: '', hashes: [zh] }])).toThrow('without a URL')
     const twice = { platform: linux, url: 'a.zip', hashes: [zh] }
-    expect(() => versionDocument([twice, twice])).toThrow('two archives')
+    expect(() => buildMirrorVersionJson([twice, twice])).toThrow('two archives')
   })
 })

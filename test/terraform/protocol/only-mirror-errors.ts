@@ -1,7 +1,7 @@
 import { isMirrorError, type MirrorError } from '../../../src/base/errors.ts'
 
 /** Any other error is rethrown, and fails the test. */
-export function outcome<T>(parse: () => T): T | MirrorError {
+export function resultOrMirrorError<T>(parse: () => T): T | MirrorError {
   try {
     return parse()
   } catch (error) {
@@ -11,14 +11,14 @@ export function outcome<T>(parse: () => T): T | MirrorError {
 }
 
 /** Fails if `parse` does not throw. */
-export function thrownBy(parse: () => unknown): MirrorError {
-  const result = outcome(parse)
+export function catchMirrorError(parse: () => unknown): MirrorError {
+  const result = resultOrMirrorError(parse)
   if (isMirrorError(result)) return result
   throw new Error(`expected an error, got ${JSON.stringify(result)}`)
 }
 
 /** Counts only this thread, so other load on the machine does not matter. */
-export function cpuMs(work: () => unknown): number {
+export function measureCpuMs(work: () => unknown): number {
   const before = process.threadCpuUsage()
   work()
   const { user, system } = process.threadCpuUsage(before)

@@ -1,22 +1,22 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { assertSha256, parsePackageHash, parseSha256, zipHash } from '../../../src/terraform/protocol/package-hash.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+import { assertSha256, parsePackageHash, parseSha256, toZhHash } from '../../../src/terraform/protocol/package-hash.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
 
 const HEX = '61ad9739e7d6fca8fddef269cb2ba7285f0632f5f27660755662550e1f69e4bb'
 
 describe('parseSha256', () => {
   it('converts a digest to lower case', () => {
     expect(parseSha256(HEX.toUpperCase())).toBe(HEX)
-    expect(zipHash(assertSha256(HEX))).toBe(`zh:${HEX}`)
+    expect(toZhHash(assertSha256(HEX))).toBe(`zh:${HEX}`)
   })
 
   it.each(['', HEX.slice(1), `${HEX}0`, `${HEX}\n`, ` ${HEX}`, `g${HEX.slice(1)}`])(
     'rejects the invalid SHA-256 digest %j',
     (text) => {
       expect(parseSha256(text)).toBeUndefined()
-      expect(thrownBy(() => assertSha256(text)).code).toBe('INVALID_ADDRESS')
+      expect(catchMirrorError(() => assertSha256(text)).code).toBe('INVALID_ADDRESS')
     },
   )
 })
@@ -25,15 +25,15 @@ it('assertSha256 returns a canonical digest or throws INVALID_ADDRESS, quickly e
   const text = fc.oneof(fc.string(), fc.stringMatching(/^[0-9a-fA-F]{63,65}$/))
   fc.assert(
     fc.property(text, (input) => {
-      const digest = outcome(() => assertSha256(input))
+      const digest = resultOrMirrorError(() => assertSha256(input))
       if (isMirrorError(digest)) return digest.is('INVALID_ADDRESS')
       expect(digest).toBe(input.toLowerCase())
-      expect([parseSha256(digest), parsePackageHash(zipHash(digest))]).toEqual([digest, `zh:${digest}`])
+      expect([parseSha256(digest), parsePackageHash(toZhHash(digest))]).toEqual([digest, `zh:${digest}`])
       return true
     }),
   )
   for (const long of ['a'.repeat(1e6), ' '.repeat(1e6)]) {
-    expect(cpuMs(() => thrownBy(() => assertSha256(long)))).toBeLessThan(2000)
+    expect(measureCpuMs(() => catchMirrorError(() => assertSha256(long)))).toBeLessThan(2000)
   }
 })
 
@@ -59,7 +59,7 @@ describe('parsePackageHash', () => {
         if (hash !== undefined) expect(parsePackageHash(hash)).toBe(hash)
       }),
     )
-    expect(cpuMs(() => parsePackageHash(`zh:${'a'.repeat(1e6)}`))).toBeLessThan(2000)
-    expect(cpuMs(() => parsePackageHash(`h1:${'a'.repeat(1e6)}`))).toBeLessThan(2000)
+    expect(measureCpuMs(() => parsePackageHash(`zh:${'a'.repeat(1e6)}`))).toBeLessThan(2000)
+    expect(measureCpuMs(() => parsePackageHash(`h1:${'a'.repeat(1e6)}`))).toBeLessThan(2000)
   })
 })

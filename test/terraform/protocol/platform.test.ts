@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { formatPlatform, parsePlatform, toPlatform } from '../../../src/terraform/protocol/platform.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
 
 describe('parsePlatform', () => {
   it.each(['linux_amd64', 'darwin_arm64', 'windows_386', 'plan9_arm', 'solaris_amd64'])(
@@ -25,18 +25,18 @@ describe('parsePlatform', () => {
     'linux_amd64\n',
     `${'a'.repeat(33)}_b`,
   ])('rejects the malformed platform %j', (text) => {
-    expect(thrownBy(() => parsePlatform(text)).code).toBe('INVALID_ADDRESS')
+    expect(catchMirrorError(() => parsePlatform(text)).code).toBe('INVALID_ADDRESS')
   })
 
   it('is the inverse of formatPlatform, throws only MirrorError, and handles a megabyte quickly', () => {
     fc.assert(
       fc.property(fc.oneof(fc.string(), fc.stringMatching(/^[a-z0-9]{1,9}_[a-z0-9_]{1,9}$/)), (text) => {
-        const platform = outcome(() => parsePlatform(text))
+        const platform = resultOrMirrorError(() => parsePlatform(text))
         if (!isMirrorError(platform)) expect(formatPlatform(platform)).toBe(text)
       }),
     )
-    expect(cpuMs(() => outcome(() => parsePlatform('_'.repeat(1e6))))).toBeLessThan(2000)
-    expect(cpuMs(() => outcome(() => parsePlatform('a'.repeat(1e6))))).toBeLessThan(2000)
+    expect(measureCpuMs(() => resultOrMirrorError(() => parsePlatform('_'.repeat(1e6))))).toBeLessThan(2000)
+    expect(measureCpuMs(() => resultOrMirrorError(() => parsePlatform('a'.repeat(1e6))))).toBeLessThan(2000)
   })
 })
 

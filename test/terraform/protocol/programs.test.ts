@@ -1,18 +1,18 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { attempt } from '../../../src/base/errors.ts'
+import { tryOrUndefined } from '../../../src/base/errors.ts'
 import {
-  archiveName,
   findArchivePlatform,
-  PROGRAMS,
-  parseProgramVersion,
-  parseReleasePath,
+  MIRRORED_PROGRAMS,
+  parseProgramConstraint,
+  parseProgramReleasePath,
   parseVersionsPage,
-  releaseDirectory,
+  programArchiveName,
+  programReleaseDirectory,
 } from '../../../src/terraform/protocol/programs.ts'
 import { listVersionFiles, parseVersionFile } from '../../../src/terraform/protocol/version-files.ts'
 import { formatVersionConstraint } from '../../../src/terraform/protocol/versions/version-constraint.ts'
-import { parseWarmWords } from '../../../src/terraform/protocol/warm-source.ts'
+import { parseWarmArguments } from '../../../src/terraform/protocol/warm-source.ts'
 
 const version = fc.stringMatching(/^[1-9]\.[0-9]\.[1-9][0-9]?(-(alpha2024|rc)[1-9])?$/)
 
@@ -20,13 +20,18 @@ describe('release paths', () => {
   test('a download path parses back to its program, version and platform', () => {
     const platform = fc.record({ os: fc.constantFrom('linux', 'windows'), arch: fc.constantFrom('386', 'arm64') })
     fc.assert(
-      fc.property(fc.constantFrom(...Object.values(PROGRAMS)), version, platform, (program, version, platform) => {
-        const filename = archiveName(program, version, platform)
-        const path = program.site + releaseDirectory(program, version) + filename
-        expect(parseReleasePath(path)).toEqual({ program, version, filename })
-        expect(findArchivePlatform(program, version, filename)).toEqual(platform)
-        expect(findArchivePlatform(program, version, `${filename}.zip`)).toBeUndefined()
-      }),
+      fc.property(
+        fc.constantFrom(...Object.values(MIRRORED_PROGRAMS)),
+        version,
+        platform,
+        (program, version, platform) => {
+          const filename = programArchiveName(program, version, platform)
+          const path = program.site + programReleaseDirectory(program, version) + filename
+          expect(parseProgramReleasePath(path)).toEqual({ program, version, filename })
+          expect(findArchivePlatform(program, version, filename)).toEqual(platform)
+          expect(findArchivePlatform(program, version, `${filename}.zip`)).toBeUndefined()
+        },
+      ),
     )
   })
 
@@ -39,7 +44,7 @@ describe('release paths', () => {
     'github.com/opentofu/opentofu/releases/download/1.8.0/x.zip',
     'github.com/opentofu/opentofu/releases/download/v1.8.0/a/b',
   ])("%s is not accepted as a program's release path", (path) => {
-    expect(parseReleasePath(path)).toBeUndefined()
+    expect(parseProgramReleasePath(path)).toBeUndefined()
   })
 })
 
@@ -58,7 +63,7 @@ describe('version files', () => {
   const read = (name: string, text: string) =>
     parseVersionFile(name, text).map(
       ({ program, line, text }) =>
-        `${program.name} ${attempt(() => formatVersionConstraint(parseProgramVersion(text)) || text)} in line ${line}`,
+        `${program.name} ${tryOrUndefined(() => formatVersionConstraint(parseProgramConstraint(text)) || text)} in line ${line}`,
     )
 
   test('a version file may have comments, blank lines, CRLF and a leading v', () => {
@@ -123,7 +128,7 @@ describe('version files', () => {
 
 test('warm treats a program name as a new item, except after a repository, where it is a ref', () => {
   const args = ['hashicorp/aws', 'terraform', '1.9.8', 'opentofu@1.8', 'git::https://git.example/a/b', 'terragrunt']
-  expect(parseWarmWords(args)).toEqual({
+  expect(parseWarmArguments(args)).toEqual({
     providers: [
       { source: 'hashicorp/aws' },
       { source: 'terraform', version: '1.9.8' },

@@ -6,7 +6,7 @@ import {
   parseProviderAddress,
   parseProviderAddressText,
 } from '../../../src/terraform/protocol/provider-address.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
 
 const HOST = 'registry.terraform.io'
 
@@ -31,7 +31,7 @@ describe('parseProviderAddress', () => {
     ['a'.repeat(128), 'a'.repeat(128)],
     ['日'.repeat(128), '日'.repeat(128)],
   ])('validates and normalizes the provider type or namespace %s as clients do', (text, expected) => {
-    if (expected === undefined) return expect(thrownBy(() => parseType(text)).code).toBe('INVALID_ADDRESS')
+    if (expected === undefined) return expect(catchMirrorError(() => parseType(text)).code).toBe('INVALID_ADDRESS')
     expect(parseType(text)).toBe(expected)
     expect(parseProviderAddress({ hostname: HOST, namespace: text, type: 'x' }).namespace).toBe(expected)
   })
@@ -66,7 +66,7 @@ describe('parseProviderAddress', () => {
     '\u0301a',
     '-',
   ])('rejects the provider type %j with INVALID_ADDRESS', (text) => {
-    expect(thrownBy(() => parseType(text)).code).toBe('INVALID_ADDRESS')
+    expect(catchMirrorError(() => parseType(text)).code).toBe('INVALID_ADDRESS')
   })
 
   it.each([
@@ -83,18 +83,18 @@ describe('parseProviderAddress', () => {
     '日'.repeat(129),
     'a'.repeat(5000),
   ])('rejects path traversal, control characters and overlong names with HOSTILE_INPUT: %j', (text) => {
-    expect(thrownBy(() => parseType(text)).code).toBe('HOSTILE_INPUT')
+    expect(catchMirrorError(() => parseType(text)).code).toBe('HOSTILE_INPUT')
     const namespaced = () => parseProviderAddress({ hostname: HOST, namespace: text, type: 'x' })
-    expect(thrownBy(namespaced).code).toBe('HOSTILE_INPUT')
+    expect(catchMirrorError(namespaced).code).toBe('HOSTILE_INPUT')
   })
 
   it('rejects an IP address as the host with HOSTILE_INPUT', () => {
     const parse = () => parseProviderAddress({ hostname: '127.0.0.1', namespace: 'acme', type: 'widget' })
-    expect(thrownBy(parse).code).toBe('HOSTILE_INPUT')
+    expect(catchMirrorError(parse).code).toBe('HOSTILE_INPUT')
   })
 
   it('tells users of a legacy address to run state replace-provider', () => {
-    const error = thrownBy(() => parseProviderAddress({ hostname: HOST, namespace: '-', type: 'aws' }))
+    const error = catchMirrorError(() => parseProviderAddress({ hostname: HOST, namespace: '-', type: 'aws' }))
     expect(error.code).toBe('INVALID_ADDRESS')
     expect(error.fields).toMatchObject({ input: 'registry.terraform.io/-/aws' })
     expect(error.is('INVALID_ADDRESS') && error.fields.hint).toContain(
@@ -108,7 +108,7 @@ describe('parseProviderAddressText', () => {
   it.each(['', 'aws', 'hashicorp/aws', 'registry.terraform.io/hashicorp/aws/5.0.0', 'a/b/c/'])(
     'rejects %j, which is not HOST/NAMESPACE/TYPE',
     (text) => {
-      expect(thrownBy(() => parseProviderAddressText(text)).code).toBe('INVALID_ADDRESS')
+      expect(catchMirrorError(() => parseProviderAddressText(text)).code).toBe('INVALID_ADDRESS')
     },
   )
 
@@ -125,7 +125,7 @@ describe('parseProviderAddressText', () => {
     const host = fc.oneof(fc.domain(), fc.constant('localhost:8443'))
     fc.assert(
       fc.property(host, part, part, (hostname, namespace, type) => {
-        const address = outcome(() => parseProviderAddress({ hostname, namespace, type }))
+        const address = resultOrMirrorError(() => parseProviderAddress({ hostname, namespace, type }))
         if (isMirrorError(address)) return address.is('HOSTILE_INPUT', 'INVALID_ADDRESS')
         expect(parseProviderAddressText(formatProviderAddress(address))).toEqual(address)
         return true
@@ -141,7 +141,7 @@ describe('parseProviderAddressText', () => {
       `a/b/${'-'.repeat(1e6)}`,
       `${'a'.repeat(1e6)}/b/c`,
     ]) {
-      expect(cpuMs(() => thrownBy(() => parseProviderAddressText(text)))).toBeLessThan(2000)
+      expect(measureCpuMs(() => catchMirrorError(() => parseProviderAddressText(text)))).toBeLessThan(2000)
     }
   })
 })

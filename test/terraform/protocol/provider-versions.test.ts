@@ -6,8 +6,8 @@ import { isMirrorError } from '../../../src/base/errors.ts'
 import { isJsonObject } from '../../../src/base/json.ts'
 import { parseProviderVersions } from '../../../src/terraform/protocol/provider-versions.ts'
 import { compareVersions } from '../../../src/terraform/protocol/versions/version.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
-import { describeVectors, readJsonVector, readVector } from './vectors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { describeWithTestVectors, readJsonTestVector, readTestVector } from './vectors.ts'
 
 const source = {
   host: 'reg.example.test',
@@ -105,7 +105,7 @@ describe('parseProviderVersions', () => {
   it.each([undefined, null, '', '<html>', 1, [], {}, { versions: {} }, { versions: '1.0.0' }, { Versions: [] }])(
     'rejects the body %j instead of treating it as an empty version list',
     (body) => {
-      const error = thrownBy(() => parse(body))
+      const error = catchMirrorError(() => parse(body))
       expect(error.code).toBe('UPSTREAM_INVALID')
       expect(error.fields).toMatchObject({
         host: source.host,
@@ -124,7 +124,7 @@ describe('parseProviderVersions', () => {
     const body = fc.oneof(fc.jsonValue(), fc.record({ versions: fc.array(entry), warnings: fc.jsonValue() }))
     fc.assert(
       fc.property(body, (json) => {
-        const list = outcome(() => parse(json))
+        const list = resultOrMirrorError(() => parse(json))
         if (isMirrorError(list)) return list.is('UPSTREAM_INVALID')
         const versions = list.versions.map((item) => item.version)
         expect(versions).toEqual([...new Set(versions)].sort(compareVersions))
@@ -158,14 +158,14 @@ describe('parseProviderVersions', () => {
 
   it('parses a list of 45,000 versions within 2 s of CPU time', () => {
     const many = { versions: Array.from({ length: 45_000 }, (_, n) => ({ version: `${n % 7}.${n}` })) }
-    expect(cpuMs(() => parse(many))).toBeLessThan(2000)
-    expect(cpuMs(() => parse({ versions: Array.from({ length: 45_000 }, () => ({ version: '1.0' })) }))).toBeLessThan(
-      2000,
-    )
+    expect(measureCpuMs(() => parse(many))).toBeLessThan(2000)
+    expect(
+      measureCpuMs(() => parse({ versions: Array.from({ length: 45_000 }, () => ({ version: '1.0' })) })),
+    ).toBeLessThan(2000)
   })
 })
 
-describeVectors('real lists of versions', () => {
+describeWithTestVectors('real lists of versions', () => {
   it.each([
     ['responses/registry.terraform.io/aws_versions_2023.json.gz', 324, '0.1.0', '5.9.0'],
     ['responses/registry.terraform.io/random_versions_2023.json', 30, '0.1.0', '3.5.1'],
@@ -179,7 +179,7 @@ describeVectors('real lists of versions', () => {
     ['opentofu-registry/v1-derived/v1/providers/ojford/wireguard/versions', 13, '', '0.3.1'],
     ['opentofu-registry/v1-derived/v1/providers/opentofu/dyn/versions', 4, '', '1.2.0'],
   ])('the real version list %s is parsed completely', (path, count, first, last) => {
-    const body = readJsonVector(path)
+    const body = readJsonTestVector(path)
     const list = parse(body)
     expect(list.versions).toHaveLength(count)
     expect(list.problems).toEqual([])
@@ -191,19 +191,19 @@ describeVectors('real lists of versions', () => {
   })
 
   it('real version lists keep their unusual protocols, warnings and build metadata', () => {
-    const aws = parse(readJsonVector('responses/registry.terraform.io/aws_versions_2023.json.gz'))
+    const aws = parse(readJsonTestVector('responses/registry.terraform.io/aws_versions_2023.json.gz'))
     expect(new Set(aws.versions.flatMap((entry) => entry.protocols))).toEqual(new Set(['4', '4.0', '5.0', '4.0,5.0']))
     expect(aws.warnings).toEqual([])
-    const dyn = parse(readJsonVector('opentofu-registry/v1-derived/v1/providers/opentofu/dyn/versions'))
+    const dyn = parse(readJsonTestVector('opentofu-registry/v1-derived/v1/providers/opentofu/dyn/versions'))
     expect(dyn.warnings).toHaveLength(2)
-    const wireguard = parse(readJsonVector('opentofu-registry/v1-derived/v1/providers/ojford/wireguard/versions'))
+    const wireguard = parse(readJsonTestVector('opentofu-registry/v1-derived/v1/providers/ojford/wireguard/versions'))
     expect(wireguard.versions.map((entry) => entry.version)).toEqual(
       expect.arrayContaining(['0.2.1', '0.2.1+1', '0.2.1+2']),
     )
   })
 
   it('a version list recorded in 2021 is parsed completely', () => {
-    const tape: unknown = parseYaml(readVector('responses/registry.terraform.io/vcr/fetches_provider_versions.yml'))
+    const tape: unknown = parseYaml(readTestVector('responses/registry.terraform.io/vcr/fetches_provider_versions.yml'))
     const bodies = readRecordedBodies(tape, '/versions')
     expect(bodies).toHaveLength(1)
     for (const body of bodies) {
@@ -214,7 +214,7 @@ describeVectors('real lists of versions', () => {
   })
 
   it('real lists with unusual version numbers are parsed as clients parse them', () => {
-    const read = (path: string) => parse(readJsonVector(path))
+    const read = (path: string) => parse(readJsonTestVector(path))
     expect(
       read('opentofu-registry/providers/o/outfoxx/jks-trust-store.json').versions.map((entry) => entry.version),
     ).toEqual(expect.arrayContaining(['0.1.0', '0.2.0']))

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import {
-  findRepositoryCall,
   formatRepositoryAddress,
   parseRepositoryAddress,
+  parseRepositoryModuleCall,
 } from '../../../src/terraform/protocol/repository-address.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
 
 describe('parseRepositoryAddress', () => {
   it.each([
@@ -39,19 +39,21 @@ describe('parseRepositoryAddress', () => {
     'a/b%2egit',
     'a/\0',
   ])('rejects the repository path %j', (path) => {
-    expect(thrownBy(() => parseRepositoryAddress('github.com', path)).code).toBe('INVALID_ADDRESS')
+    expect(catchMirrorError(() => parseRepositoryAddress('github.com', path)).code).toBe('INVALID_ADDRESS')
   })
 
   it.each(['a/secret%20', 'a%20/secret', 'a/secret.GIT'])(
     'rejects the path %s, which a git host may resolve to an excluded repository',
     (path) => {
-      expect(thrownBy(() => parseRepositoryAddress('git.acme.example', path)).code).toBe('INVALID_ADDRESS')
+      expect(catchMirrorError(() => parseRepositoryAddress('git.acme.example', path)).code).toBe('INVALID_ADDRESS')
     },
   )
 
   it('handles a repository path of a megabyte quickly', () => {
     for (const path of ['a/'.repeat(500_000), 'a'.repeat(1_000_000), '.git'.repeat(250_000)])
-      expect(cpuMs(() => outcome(() => parseRepositoryAddress('github.com', path)))).toBeLessThan(500)
+      expect(measureCpuMs(() => resultOrMirrorError(() => parseRepositoryAddress('github.com', path)))).toBeLessThan(
+        500,
+      )
   })
 })
 
@@ -66,7 +68,7 @@ it.each([
   ['s3::https://s3.amazonaws.com/x.zip', undefined],
   ['hashicorp/consul/aws', undefined],
 ])('the repository of the module source %s is %s', (source, expected) => {
-  const address = findRepositoryCall(source)?.address
+  const address = parseRepositoryModuleCall(source)?.address
   expect(address && `${address.host}/${address.path}`).toBe(expected)
 })
 
@@ -74,7 +76,7 @@ it.each(['?sshkey=a2V5&ref=v1', '?ref=v1&sshkey=a2V5'])(
   'a git source with %s keeps its ref and drops the ssh key',
   (query) => {
     const address = { host: 'github.com', path: 'acme/net' }
-    expect(findRepositoryCall(`git@github.com:Acme/net.git//a/b${query}`)).toEqual({
+    expect(parseRepositoryModuleCall(`git@github.com:Acme/net.git//a/b${query}`)).toEqual({
       address,
       ref: 'v1',
       subfolder: 'a/b',
@@ -83,5 +85,5 @@ it.each(['?sshkey=a2V5&ref=v1', '?ref=v1&sshkey=a2V5'])(
 )
 
 it('the git host ".." is rejected, so that it cannot escape the cache directory', () => {
-  expect(findRepositoryCall('git::ssh://git@../acme/net.git')).toBeUndefined()
+  expect(parseRepositoryModuleCall('git::ssh://git@../acme/net.git')).toBeUndefined()
 })

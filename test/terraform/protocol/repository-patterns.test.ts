@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
-import { matchesRepository } from '../../../src/terraform/protocol/repository-patterns.ts'
+import { matchesRepositoryPatterns } from '../../../src/terraform/protocol/repository-patterns.ts'
 
 it.each([
   ['acme/net', 'acme/net', true],
@@ -18,11 +18,11 @@ it.each([
   ['acme/übung/**', 'acme/%C3%9Cbung/_git/net', true],
   ['acme/a.b', 'acme/axb', false],
 ])('matching the pattern %s against the repository %s gives %s', (pattern, path, expected) => {
-  expect(matchesRepository([pattern], parseRepositoryAddress('git.acme.example', path))).toBe(expected)
+  expect(matchesRepositoryPatterns([pattern], parseRepositoryAddress('git.acme.example', path))).toBe(expected)
 })
 
 it('repository patterns ignore case, unless the host is case-sensitive', () => {
   const address = parseRepositoryAddress('git.acme.example', 'acme/net')
-  expect(matchesRepository(['Acme/Net'], address)).toBe(true)
-  expect(matchesRepository(['Acme/Net'], address, { caseSensitive: true })).toBe(false)
+  expect(matchesRepositoryPatterns(['Acme/Net'], address)).toBe(true)
+  expect(matchesRepositoryPatterns(['Acme/Net'], address, { caseSensitive: true })).toBe(false)
 })

@@ -5,11 +5,11 @@ import { isJsonObject } from '../../../src/base/json.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import {
   DiscoveryDocument,
-  findService,
+  findServiceUrl,
   parseDiscoveryDocument,
 } from '../../../src/terraform/protocol/service-discovery.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
-import { describeVectors, readJsonVector, readVector } from './vectors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { describeWithTestVectors, readJsonTestVector, readTestVector } from './vectors.ts'
 
 const hostname = parseHostname('reg.example.test')
 const url = new URL('https://reg.example.test/.well-known/terraform.json?token=s3cret')
@@ -19,7 +19,7 @@ function parseText(text: string, mediaType = 'application/json'): DiscoveryDocum
 }
 
 function providers(value: unknown): string | undefined {
-  return findService(parseText(JSON.stringify({ 'providers.v1': value })), 'providers.v1')?.href
+  return findServiceUrl(parseText(JSON.stringify({ 'providers.v1': value })), 'providers.v1')?.href
 }
 
 describe('parseDiscoveryDocument', () => {
@@ -42,8 +42,8 @@ describe('parseDiscoveryDocument', () => {
     const final = new URL('https://other.example.test/registry/terraform.json')
     const body = Buffer.from('{"providers.v1":"../api/tf/","modules.v1":"m"}')
     const document = parseDiscoveryDocument(body, { hostname, url: final, mediaType: 'application/json' })
-    expect(findService(document, 'providers.v1')?.href).toBe('https://other.example.test/api/tf/')
-    expect(findService(document, 'modules.v1')?.href).toBe('https://other.example.test/registry/m/')
+    expect(findServiceUrl(document, 'providers.v1')?.href).toBe('https://other.example.test/api/tf/')
+    expect(findServiceUrl(document, 'modules.v1')?.href).toBe('https://other.example.test/registry/m/')
   })
 
   it.each([undefined, null, 1, true, {}, [], '', ' '])(
@@ -54,7 +54,7 @@ describe('parseDiscoveryDocument', () => {
   )
 
   it('does not use providers.v2 in place of providers.v1', () => {
-    expect(findService(parseText('{"providers.v2":"/v2/","modules.v1":"/m/"}'), 'providers.v1')).toBeUndefined()
+    expect(findServiceUrl(parseText('{"providers.v2":"/v2/","modules.v1":"/m/"}'), 'providers.v1')).toBeUndefined()
   })
 
   it.each([
@@ -67,16 +67,16 @@ describe('parseDiscoveryDocument', () => {
     'https://',
   ])('rejects the service URL %s as invalid, and stores none of its credentials', (value) => {
     const document = parseText(JSON.stringify({ 'providers.v1': value, 'modules.v1': '/m/' }))
-    const error = thrownBy(() => findService(document, 'providers.v1'))
+    const error = catchMirrorError(() => findServiceUrl(document, 'providers.v1'))
     expect(error.code).toBe('UPSTREAM_INVALID')
     expect(JSON.stringify([document, error.message, error.fields])).not.toMatch(/hunter2|s3cret/)
-    expect(findService(document, 'modules.v1')?.href).toBe('https://reg.example.test/m/')
+    expect(findServiceUrl(document, 'modules.v1')?.href).toBe('https://reg.example.test/m/')
   })
 
   it.each(['text/html', 'text/plain', '', 'application/json; charset=utf-8', 'application/vnd.api+json'])(
     'reports that the host is not a registry if the media type is %j',
     (mediaType) => {
-      const error = thrownBy(() => parseText('{"providers.v1":"/v1/"}', mediaType))
+      const error = catchMirrorError(() => parseText('{"providers.v1":"/v1/"}', mediaType))
       expect(error.code).toBe('UPSTREAM_INVALID')
       expect(error.message).toContain('reg.example.test responded, but is not a registry')
       expect(error.message).toContain('https://reg.example.test/.well-known/terraform.json')
@@ -88,7 +88,7 @@ describe('parseDiscoveryDocument', () => {
   it.each(['', '<html></html>', 'null', '[]', '"x"', '1', '{', '{} x', '{}{}', '\ufeff{}', "{'a':1}", '{"a":1,}'])(
     'rejects a discovery document that is not exactly one JSON object: %j',
     (text) => {
-      expect(thrownBy(() => parseText(text)).code).toBe('UPSTREAM_INVALID')
+      expect(catchMirrorError(() => parseText(text)).code).toBe('UPSTREAM_INVALID')
     },
   )
 
@@ -96,16 +96,16 @@ describe('parseDiscoveryDocument', () => {
     const document = parseText(
       '{"login.v1":{"client":"x"},"__proto__":{"providers.v1":"/evil/"},"x":[1],"providers.v1":"/v1/"}',
     )
-    expect(findService(document, 'providers.v1')?.href).toBe('https://reg.example.test/v1/')
-    expect(findService(parseText('{"__proto__":{"providers.v1":"/evil/"}}'), 'providers.v1')).toBeUndefined()
+    expect(findServiceUrl(document, 'providers.v1')?.href).toBe('https://reg.example.test/v1/')
+    expect(findServiceUrl(parseText('{"__proto__":{"providers.v1":"/evil/"}}'), 'providers.v1')).toBeUndefined()
   })
 
   it('returns a discovery document that survives being cached as JSON', () => {
     const document = parseText('{"providers.v1":"/v1/","modules.v1":"ftp://x/","state.v2":"/s"}')
     const cached = DiscoveryDocument.parse(JSON.parse(JSON.stringify(document)))
     expect(cached).toEqual(document)
-    expect(findService(cached, 'providers.v1')?.href).toBe('https://reg.example.test/v1/')
-    expect(thrownBy(() => findService(cached, 'modules.v1')).code).toBe('UPSTREAM_INVALID')
+    expect(findServiceUrl(cached, 'providers.v1')?.href).toBe('https://reg.example.test/v1/')
+    expect(catchMirrorError(() => findServiceUrl(cached, 'modules.v1')).code).toBe('UPSTREAM_INVALID')
   })
 
   it('finds the same service URLs when it parses its own result', () => {
@@ -124,7 +124,7 @@ describe('parseDiscoveryDocument', () => {
       url: 'https://reg.example.test/.well-known/terraform.json',
       services: { 'providers.v1': '/p' },
     }
-    expect(findService(configured, 'providers.v1')?.href).toBe('https://reg.example.test/p/')
+    expect(findServiceUrl(configured, 'providers.v1')?.href).toBe('https://reg.example.test/p/')
   })
 
   it('gives a clean service URL or throws UPSTREAM_INVALID, for any input', () => {
@@ -139,8 +139,11 @@ describe('parseDiscoveryDocument', () => {
     )
     fc.assert(
       fc.property(bytes, (body) => {
-        const service = outcome(() =>
-          findService(parseDiscoveryDocument(body, { hostname, url, mediaType: 'application/json' }), 'providers.v1'),
+        const service = resultOrMirrorError(() =>
+          findServiceUrl(
+            parseDiscoveryDocument(body, { hostname, url, mediaType: 'application/json' }),
+            'providers.v1',
+          ),
         )
         if (service === undefined) return true
         if (isMirrorError(service)) return service.is('UPSTREAM_INVALID')
@@ -155,19 +158,21 @@ describe('parseDiscoveryDocument', () => {
   it('parses a discovery document of a megabyte within 2 s of CPU time', () => {
     const texts = ['['.repeat(1e6), `{"providers.v1":"${'../'.repeat(3e5)}"}`, `{"providers.v1":"${' '.repeat(1e6)}x"}`]
     for (const text of texts) {
-      expect(cpuMs(() => outcome(() => findService(parseText(text), 'providers.v1')))).toBeLessThan(2000)
+      expect(
+        measureCpuMs(() => resultOrMirrorError(() => findServiceUrl(parseText(text), 'providers.v1'))),
+      ).toBeLessThan(2000)
     }
   })
 })
 
-describeVectors('real discovery documents', () => {
+describeWithTestVectors('real discovery documents', () => {
   it('the discovery documents of real registries give the expected service URLs', () => {
-    const entries = readJsonVector('responses/discovery.json')
+    const entries = readJsonTestVector('responses/discovery.json')
     if (!Array.isArray(entries)) throw new Error('not a list')
     const found = entries.filter(isJsonObject).flatMap(({ host, body }) => {
       if (!isJsonObject(body)) return []
       const document = parseText(JSON.stringify(body))
-      return [[host, findService(document, 'providers.v1')?.href, findService(document, 'modules.v1')?.href]]
+      return [[host, findServiceUrl(document, 'providers.v1')?.href, findServiceUrl(document, 'modules.v1')?.href]]
     })
     const here = 'https://reg.example.test'
     expect(found).toEqual([
@@ -191,8 +196,8 @@ describeVectors('real discovery documents', () => {
   it.each(['azizsoule', 'experiment-4', 'testuser2697'])(
     'the discovery document of the static registry %s is parsed',
     (name) => {
-      const document = parseText(readVector(`static-registries/${name}/dot-well-known/terraform.json`))
-      expect(findService(document, 'providers.v1')?.pathname).toMatch(/\/providers\/$/)
+      const document = parseText(readTestVector(`static-registries/${name}/dot-well-known/terraform.json`))
+      expect(findServiceUrl(document, 'providers.v1')?.pathname).toMatch(/\/providers\/$/)
     },
   )
 })

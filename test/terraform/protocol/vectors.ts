@@ -4,11 +4,11 @@ import { describe, it } from 'vitest'
 import { hasSharedData, sharedData } from '../../shared-data.ts'
 
 /** Ends with a slash. */
-export const VECTORS_ROOT = sharedData('vectors/')
+export const TEST_VECTORS_DIRECTORY = sharedData('vectors/')
 const hasVectors = hasSharedData('vectors')
 
 /** A suite that uses real public data. It is visibly skipped if the data is missing. */
-export function describeVectors(name: string, suite: () => void): void {
+export function describeWithTestVectors(name: string, suite: () => void): void {
   if (hasVectors) describe(name, suite)
   // Vitest also runs the body of a skipped suite, and `suite` would read the data.
   else
@@ -18,11 +18,11 @@ export function describeVectors(name: string, suite: () => void): void {
 }
 
 /** One vector as text; `.gz` is unpacked. */
-export function readVector(path: string): string {
-  const bytes = readFileSync(new URL(path, VECTORS_ROOT))
+export function readTestVector(path: string): string {
+  const bytes = readFileSync(new URL(path, TEST_VECTORS_DIRECTORY))
   return (path.endsWith('.gz') ? gunzipSync(bytes) : bytes).toString('utf8')
 }
 
-export function readJsonVector(path: string): unknown {
-  return JSON.parse(readVector(path))
+export function readJsonTestVector(path: string): unknown {
+  return JSON.parse(readTestVector(path))
 }

@@ -1,4 +1,4 @@
-import type { ProviderData, Target } from './data-set.ts'
+import type { DataSetPlatformArchive, DataSetProviderFile } from './data-set.ts'
 
 /**
  * A reference model of the registry data that a real client can use, based on observed client behavior. It uses nothing
@@ -6,22 +6,22 @@ import type { ProviderData, Target } from './data-set.ts'
  */
 
 /** A version that a client could choose. */
-export interface UsableVersion {
+export interface InstallableVersion {
   /** As the data writes it. */
   readonly spelling: string
   readonly protocols: readonly string[]
   /** By `OS_ARCH`. */
-  readonly targets: ReadonlyMap<string, Target>
+  readonly targets: ReadonlyMap<string, DataSetPlatformArchive>
 }
 
 /** A version of the data that no client could choose, and why. */
-export interface LeftOutVersion {
+export interface UninstallableVersion {
   readonly spelling: string
   readonly reason: 'no version by the rules of clients' | 'the same version is listed twice'
 }
 
 /** A platform of a version of the data that no client could get, and why. */
-export interface LeftOutPlatform {
+export interface UninstallablePlatform {
   readonly spelling: string
   readonly platform: string
   readonly reason:
@@ -30,20 +30,20 @@ export interface LeftOutPlatform {
     | 'no file name or no digest that clients could compare'
 }
 
-export interface UsableProvider {
+export interface InstallableVersionsReport {
   /** By canonical version, which is the form that clients request. */
-  readonly versions: ReadonlyMap<string, UsableVersion>
-  readonly leftOutVersions: readonly LeftOutVersion[]
-  readonly leftOutPlatforms: readonly LeftOutPlatform[]
+  readonly versions: ReadonlyMap<string, InstallableVersion>
+  readonly leftOutVersions: readonly UninstallableVersion[]
+  readonly leftOutPlatforms: readonly UninstallablePlatform[]
 }
 
 /** A version has one download response for each platform. If a version is listed twice, the later entry wins. */
-export function usableProvider({ versions: entries }: ProviderData): UsableProvider {
-  const versions = new Map<string, UsableVersion & { targets: Map<string, Target> }>()
-  const leftOutVersions: LeftOutVersion[] = []
-  const leftOutPlatforms: LeftOutPlatform[] = []
+export function findInstallableVersions({ versions: entries }: DataSetProviderFile): InstallableVersionsReport {
+  const versions = new Map<string, InstallableVersion & { targets: Map<string, DataSetPlatformArchive> }>()
+  const leftOutVersions: UninstallableVersion[] = []
+  const leftOutPlatforms: UninstallablePlatform[] = []
   for (const { version: spelling, protocols, targets } of entries) {
-    const canonical = canonicalVersion(spelling)
+    const canonical = toCanonicalVersion(spelling)
     const before = versions.get(canonical ?? '')
     const usable = before ?? { spelling, protocols, targets: new Map() }
     if (canonical === undefined) leftOutVersions.push({ spelling, reason: 'no version by the rules of clients' })
@@ -58,7 +58,10 @@ export function usableProvider({ versions: entries }: ProviderData): UsableProvi
 }
 
 /** Adds a platform, or says why it, or the one that it replaces, is left out. */
-function add(target: Target, targets: Map<string, Target> | undefined): LeftOutPlatform['reason'] | undefined {
+function add(
+  target: DataSetPlatformArchive,
+  targets: Map<string, DataSetPlatformArchive> | undefined,
+): UninstallablePlatform['reason'] | undefined {
   if (targets === undefined) return 'of a string that is no version'
   if (!isUsable(target)) return 'no file name or no digest that clients could compare'
   const replaces = targets.has(platformOf(target))
@@ -67,12 +70,12 @@ function add(target: Target, targets: Map<string, Target> | undefined): LeftOutP
 }
 
 /** Clients also accept a version that lists no protocols. */
-export function speaksKnownProtocol(protocols: readonly string[]): boolean {
+export function hasSupportedPluginProtocol(protocols: readonly string[]): boolean {
   return protocols.length === 0 || protocols.some((protocol) => ['5', '6'].includes(protocol.split('.')[0] ?? ''))
 }
 
 /** The form that clients print: three numbers without leading zeros. Undefined if clients reject the version. */
-export function canonicalVersion(text: string): string | undefined {
+export function toCanonicalVersion(text: string): string | undefined {
   const [beforePlus = '', ...builds] = text.split('+')
   const dash = beforePlus.indexOf('-')
   const core = dash < 0 ? beforePlus : beforePlus.slice(0, dash)
@@ -90,11 +93,11 @@ export function canonicalVersion(text: string): string | undefined {
 }
 
 /** True if the platform, file name and digest are valid. */
-function isUsable({ os, arch, filename, shasum }: Target): boolean {
+function isUsable({ os, arch, filename, shasum }: DataSetPlatformArchive): boolean {
   return os !== '' && arch !== '' && filename !== '' && shasum.length === 64 && isHex(shasum)
 }
 
-function platformOf({ os, arch }: Target): string {
+function platformOf({ os, arch }: DataSetPlatformArchive): string {
   return `${os}_${arch}`
 }
 

@@ -5,16 +5,16 @@ import type { AddressInfo } from 'node:net'
 import type { Duplex } from 'node:stream'
 
 /** The media type is `application/json` unless a header says otherwise. */
-export interface Reply {
+export interface FakeSiteResponse {
   readonly status?: number
   readonly headers?: Readonly<Record<string, string>>
   readonly body: string | Uint8Array
 }
 
 /** Returns the response for a full URL, exactly as the client sent it. Undefined means 404. */
-export type Site = (url: string) => Reply | undefined | Promise<Reply | undefined>
+export type FakeSiteHandler = (url: string) => FakeSiteResponse | undefined | Promise<FakeSiteResponse | undefined>
 
-export interface DataOrigin extends AsyncDisposable {
+export interface MetadataOnlyOrigin extends AsyncDisposable {
   /** `127.0.0.1:PORT`, which serves every host of the site over HTTPS, by the Host header. */
   readonly address: string
   /** The URL of a proxy that sends every CONNECT to the same server, for hosts that appear only in metadata. */
@@ -27,10 +27,10 @@ export interface DataOrigin extends AsyncDisposable {
  * Starts an HTTPS server on loopback that serves the metadata of many hosts. It is simpler and faster than
  * `test/fixtures/origin`, because it handles tens of thousands of requests.
  */
-export async function startDataOrigin(
-  site: Site,
+export async function startMetadataOnlyOrigin(
+  site: FakeSiteHandler,
   certificate: { readonly cert: string; readonly key: string },
-): Promise<DataOrigin> {
+): Promise<MetadataOnlyOrigin> {
   const requestCounts = new Map<string, number>()
   const sockets = new Set<Duplex>()
   const track = (socket: Duplex): void => {
@@ -67,7 +67,7 @@ export async function startDataOrigin(
 async function respond(
   request: IncomingMessage,
   response: ServerResponse,
-  { site, requestCounts }: { site: Site; requestCounts: Map<string, number> },
+  { site, requestCounts }: { site: FakeSiteHandler; requestCounts: Map<string, number> },
 ): Promise<void> {
   request.resume()
   const url = `https://${request.headers.host}${request.url}`

@@ -12,7 +12,7 @@ import { sharedData } from '../../shared-data.ts'
 const root = sharedData('vectors/opentofu-registry/')
 
 /** One zip of a version. `h1` and `size` are there in the format of 2026 only. */
-export interface Target {
+export interface DataSetPlatformArchive {
   readonly os: string
   readonly arch: string
   readonly filename: string
@@ -22,26 +22,26 @@ export interface Target {
   readonly size?: number
 }
 
-export interface VersionEntry {
+export interface DataSetProviderVersion {
   readonly version: string
   readonly protocols: readonly string[]
   readonly shasums_url: string
   readonly shasums_signature_url: string
-  readonly targets: readonly Target[]
+  readonly targets: readonly DataSetPlatformArchive[]
 }
 
-export interface ProviderData {
-  readonly versions: readonly VersionEntry[]
+export interface DataSetProviderFile {
+  readonly versions: readonly DataSetProviderVersion[]
   readonly warnings?: readonly string[]
 }
 
 /** A line of the manifest, with the contents of its file. */
-export interface Provider {
+export interface DataSetProvider {
   readonly group: string
   /** `NAMESPACE/TYPE`. Undefined if the registry's generator would not find the file. */
   readonly name: string | undefined
   readonly file: string
-  readonly data: ProviderData
+  readonly data: DataSetProviderFile
 }
 
 interface ManifestLine {
@@ -53,7 +53,7 @@ interface ManifestLine {
 const PROVIDER_PATH = /^providers\/\w\/([^/]+)\/([^/]+?)\.json(?:\.gz)?$/i
 
 /** Every provider of the sample, with the popular ones last. */
-export function readProviders(): Provider[] {
+export function readDataSetProviders(): DataSetProvider[] {
   const lines = readManifest()
   const odd = lines.filter(({ group }) => group !== 'popular')
   const popular = lines.filter(({ group }) => group === 'popular')
@@ -61,19 +61,19 @@ export function readProviders(): Provider[] {
     group,
     file,
     name: findName(file),
-    data: readProviderData(file),
+    data: readDataSetProviderFile(file),
   }))
 }
 
 /** The data of one provider, `NAMESPACE/TYPE`. */
-export function readProvider(name: string): ProviderData {
+export function readDataSetProvider(name: string): DataSetProviderFile {
   const line = readManifest().find(({ file }) => findName(file) === name)
   if (line === undefined) throw new Error(`${name} is not in the slice`)
-  return readProviderData(line.file)
+  return readDataSetProviderFile(line.file)
 }
 
 function readManifest(): ManifestLine[] {
-  return JSON.parse(readText('MANIFEST.json'))
+  return JSON.parse(readDataSetFile('MANIFEST.json'))
 }
 
 function findName(file: string): string | undefined {
@@ -82,15 +82,15 @@ function findName(file: string): string | undefined {
 }
 
 /** Also reads files outside the manifest, such as `providers-2026-format/hashicorp-waypoint.json`. */
-export function readProviderData(file: string): ProviderData {
-  return JSON.parse(readText(file))
+export function readDataSetProviderFile(file: string): DataSetProviderFile {
+  return JSON.parse(readDataSetFile(file))
 }
 
 /**
  * The armored keys of the namespace, then those of the provider, each sorted by file name. Providers under `hashicorp`
  * were built and signed by `opentofu`.
  */
-export function readKeys(name: string): string[] {
+export function readDataSetSigningKeys(name: string): string[] {
   const [written = '', type = ''] = name.split('/')
   const namespace = written === 'hashicorp' ? 'opentofu' : written
   const directory = `keys/${namespace[0]}/${namespace}/`
@@ -98,18 +98,18 @@ export function readKeys(name: string): string[] {
     filesIn(keyDirectory)
       .filter((file) => file.endsWith('.asc'))
       .sort()
-      .map((file) => readText(`${keyDirectory}${file}`)),
+      .map((file) => readDataSetFile(`${keyDirectory}${file}`)),
   )
 }
 
 /** Returns text, and decompresses a `.gz` file. */
-export function readText(path: string): string {
+export function readDataSetFile(path: string): string {
   const bytes = readFileSync(new URL(path, root))
   return (path.endsWith('.gz') ? gunzipSync(bytes) : bytes).toString('utf8')
 }
 
 /** All files below a directory, as paths from the root of the sample. Empty if the sample is missing. */
-export function filesBelow(directory: string): string[] {
+export function listDataSetFiles(directory: string): string[] {
   if (!existsSync(root)) return []
   return readdirSync(new URL(directory, root), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())

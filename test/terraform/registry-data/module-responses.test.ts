@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { SourceFolder } from '../../fixtures/archive-fixture.ts'
-import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
-import { describeVectors, readJsonVector, readVector } from '../protocol/vectors.ts'
-import { canonicalVersion } from './client-rules.ts'
-import type { Reply } from './data-origin.ts'
+import { TempSourceDirectory } from '../../fixtures/archive-fixture.ts'
+import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../protocol/vectors.ts'
+import { toCanonicalVersion } from './client-rules.ts'
+import type { FakeSiteResponse } from './data-origin.ts'
 import { createRecordedSite } from './recorded-site.ts'
-import { startMirrorOver } from './registry-mirror.ts'
+import { startMirrorForFakeSite } from './registry-mirror.ts'
 
 const DIRECTORY = 'responses/'
 const TERRAFORM = 'registry.terraform.io'
@@ -63,18 +63,18 @@ interface Recorded {
   readonly body?: string
 }
 
-describeVectors('recorded module registry responses', () => {
+describeWithTestVectors('recorded module registry responses', () => {
   test('each recorded module download response leads to the expected archive, repository or 404', async (context) => {
-    if (gitHttpBackend() === undefined) return context.skip()
-    const recorded = readJsonVector(`${DIRECTORY}recorded-exchanges.json`) as Recorded[]
+    if (findGitHttpBackend() === undefined) return context.skip()
+    const recorded = readJsonTestVector(`${DIRECTORY}recorded-exchanges.json`) as Recorded[]
     expect(recorded).toHaveLength(EXCHANGES.length)
-    await using source = await SourceFolder.create({ 'top/main.tf': '# top\n' })
-    const archive: Reply = {
+    await using source = await TempSourceDirectory.create({ 'top/main.tf': '# top\n' })
+    const archive: FakeSiteResponse = {
       body: source.run('tar', '-cz', 'top'),
       headers: { 'content-type': 'application/octet-stream' },
     }
     const responses = buildExchangeResponses(recorded, archive)
-    await using registry = await startMirrorOver(createRecordedSite(responses), {
+    await using registry = await startMirrorForFakeSite(createRecordedSite(responses), {
       hosts: [TERRAFORM, OPENTOFU, ...OTHERS],
     })
     for (const { at, archive: expected, git } of EXCHANGES) {
@@ -94,17 +94,17 @@ describeVectors('recorded module registry responses', () => {
 
   test('both recorded version lists of hashicorp/consul/aws are served completely', async () => {
     for (const list of [
-      readVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_versions.json`),
+      readTestVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_versions.json`),
       String(
         cassette('fetches_module_versions')[`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]?.body,
       ),
     ]) {
-      await using registry = await startMirrorOver(site('hashicorp/consul/aws/versions', { body: list }), {
+      await using registry = await startMirrorForFakeSite(site('hashicorp/consul/aws/versions', { body: list }), {
         hosts: [TERRAFORM],
       })
       const response = await registry.mirror.request(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
       const [{ versions }] = JSON.parse(list).modules
-      const expected = versions.map(({ version }: { version: string }) => canonicalVersion(version))
+      const expected = versions.map(({ version }: { version: string }) => toCanonicalVersion(version))
       const found = response.json().modules[0].versions.map(({ version }: { version: string }) => version)
       expect([response.status, found.toSorted()]).toEqual([200, [...new Set(expected)].sort()])
       expect(found.length).toBeGreaterThan(10)
@@ -112,8 +112,8 @@ describeVectors('recorded module registry responses', () => {
   })
 
   test('module details in place of a version list give 502 UPSTREAM_INVALID', async () => {
-    const body = readVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_0.3.8.json.gz`)
-    await using registry = await startMirrorOver(site('hashicorp/consul/aws/versions', { body }), {
+    const body = readTestVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_0.3.8.json.gz`)
+    await using registry = await startMirrorForFakeSite(site('hashicorp/consul/aws/versions', { body }), {
       hosts: [TERRAFORM],
     })
     const response = await registry.mirror.request(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
@@ -127,7 +127,7 @@ describeVectors('recorded module registry responses', () => {
       [`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]:
         '{"modules":[{"versions":[{"version":"0.9.3"}]}]}',
     }
-    await using registry = await startMirrorOver(createRecordedSite(responses), { hosts: [TERRAFORM] })
+    await using registry = await startMirrorForFakeSite(createRecordedSite(responses), { hosts: [TERRAFORM] })
     const rejected = await registry.mirror.request(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/0.9.3/download`)
     expect([rejected.status, rejected.json().code]).toEqual([502, 'MODULE_SOURCE_REFUSED'])
     expect(rejected.json().error).toContain('(git)')
@@ -142,8 +142,11 @@ const SERVICES: Readonly<Record<string, string>> = {
 }
 
 /** The recorded download responses by URL, with the discovery documents, version lists and archives that they need. */
-function buildExchangeResponses(recorded: readonly Recorded[], archive: Reply): Record<string, Reply | string> {
-  const responses: Record<string, Reply | string> = {}
+function buildExchangeResponses(
+  recorded: readonly Recorded[],
+  archive: FakeSiteResponse,
+): Record<string, FakeSiteResponse | string> {
+  const responses: Record<string, FakeSiteResponse | string> = {}
   for (const [index, exchange] of EXCHANGES.entries()) {
     if (exchange.at === undefined) continue
     const { status, headers = {}, body = '' } = recorded[index] ?? {}
@@ -162,7 +165,7 @@ function buildExchangeResponses(recorded: readonly Recorded[], archive: Reply): 
   return responses
 }
 
-function site(path: string, reply: Reply) {
+function site(path: string, reply: FakeSiteResponse) {
   return createRecordedSite({
     [`https://${TERRAFORM}/.well-known/terraform.json`]: '{"modules.v1":"/v1/modules/"}',
     [`https://${TERRAFORM}/v1/modules/${path}`]: reply,
@@ -170,7 +173,7 @@ function site(path: string, reply: Reply) {
 }
 
 /** The responses of a VCR cassette, by URL. */
-function cassette(name: string): Record<string, Reply> {
+function cassette(name: string): Record<string, FakeSiteResponse> {
   interface Interaction {
     readonly request: { readonly uri: string }
     readonly response: {
@@ -180,7 +183,7 @@ function cassette(name: string): Record<string, Reply> {
     }
   }
   const { http_interactions: interactions }: { http_interactions: Interaction[] } = parse(
-    readVector(`${DIRECTORY}${TERRAFORM}/vcr/${name}.yml`),
+    readTestVector(`${DIRECTORY}${TERRAFORM}/vcr/${name}.yml`),
   )
   return Object.fromEntries(
     interactions.map(({ request, response: { status, headers, body } }) => {

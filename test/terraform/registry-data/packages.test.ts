@@ -1,12 +1,17 @@
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { describeVectors } from '../protocol/vectors.ts'
-import { usableProvider } from './client-rules.ts'
-import type { Site } from './data-origin.ts'
-import { type ProviderData, readProviderData, readProviders, type Target } from './data-set.ts'
-import { startMirrorOver } from './registry-mirror.ts'
-import { createRegistrySite, type SiteProvider } from './registry-site.ts'
-import { forEachOf, Tally } from './tally.ts'
+import { describeWithTestVectors } from '../protocol/vectors.ts'
+import { findInstallableVersions } from './client-rules.ts'
+import type { FakeSiteHandler } from './data-origin.ts'
+import {
+  type DataSetPlatformArchive,
+  type DataSetProviderFile,
+  readDataSetProviderFile,
+  readDataSetProviders,
+} from './data-set.ts'
+import { startMirrorForFakeSite } from './registry-mirror.ts'
+import { createFakeProviderRegistry, type FakeRegistryProvider } from './registry-site.ts'
+import { forEachConcurrently, NamedCounters } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
 /** Unusual providers with this few versions are enough to cover every odd name and version. */
@@ -14,18 +19,18 @@ const FEW_VERSIONS = 2
 /** Generous, because the mirror fetches the remaining download metadata of one release at a time. */
 const POLL_OPTIONS = { timeout: 90_000, interval: 500 }
 
-function readWaypoint(): SiteProvider {
-  return { name: 'hashicorp/waypoint', data: readProviderData('providers-2026-format/hashicorp-waypoint.json') }
+function readWaypoint(): FakeRegistryProvider {
+  return { name: 'hashicorp/waypoint', data: readDataSetProviderFile('providers-2026-format/hashicorp-waypoint.json') }
 }
 
-describeVectors('the `packages` field of the 2026 registry format', () => {
+describeWithTestVectors('the `packages` field of the 2026 registry format', () => {
   test('every platform of a real release is listed with its zh hash, then its h1 hash', async () => {
     const tally = await compareAll([readWaypoint()])
     expect(tally.toObject()).toEqual({ versions: 1, 'platforms with zh, then h1': 10 })
   })
 
   test('providers with unusual names and versions get the right h1 hash for each platform', async () => {
-    const odd = readProviders().flatMap(({ name, group, data }) =>
+    const odd = readDataSetProviders().flatMap(({ name, group, data }) =>
       name === undefined || group === 'popular' || data.versions.length > FEW_VERSIONS
         ? []
         : [{ name, data: withSyntheticH1(data) }],
@@ -36,10 +41,10 @@ describeVectors('the `packages` field of the 2026 registry format', () => {
 
   test('a wrong zh hash in `packages` drops the unsigned hashes of only that platform', async () => {
     const waypoint = readWaypoint()
-    const site = changePackages(await createRegistrySite(HOST, [waypoint]), (packages) => {
+    const site = changePackages(await createFakeProviderRegistry(HOST, [waypoint]), (packages) => {
       packages.linux_amd64?.hashes.splice(0, 1, `zh:${'0'.repeat(64)}`)
     })
-    await using registry = await startMirrorOver(site, { hosts: [HOST] })
+    await using registry = await startMirrorForFakeSite(site, { hosts: [HOST] })
     for (const [platform, target] of targetsOf(waypoint)) {
       const expected = platform === 'linux_amd64' ? [`zh:${target.shasum}`] : [`zh:${target.shasum}`, target.h1]
       await expect.poll(() => hashesOf(registry, platform), { message: platform }).toEqual(expected)
@@ -52,14 +57,14 @@ describeVectors('the `packages` field of the 2026 registry format', () => {
 
   test('only the zh hash is listed if `packages` has no usable hashes for a platform', async () => {
     const waypoint = readWaypoint()
-    const site = changePackages(await createRegistrySite(HOST, [waypoint]), (packages) => {
+    const site = changePackages(await createFakeProviderRegistry(HOST, [waypoint]), (packages) => {
       delete packages.linux_amd64
       packages.linux_arm64?.hashes.splice(0)
       packages.darwin_amd64?.hashes.splice(0, 2, 'h2:AAAA', 'h1:short', 'no scheme')
       // Whatever the origin's order and duplicates, a client gets zh first and each hash once.
       packages.darwin_arm64?.hashes.reverse().push(...packages.darwin_arm64.hashes)
     })
-    await using registry = await startMirrorOver(site, { hosts: [HOST] })
+    await using registry = await startMirrorForFakeSite(site, { hosts: [HOST] })
     for (const [platform, target] of targetsOf(waypoint)) {
       const alone = ['linux_amd64', 'linux_arm64', 'darwin_amd64'].includes(platform)
       const expected = alone ? [`zh:${target.shasum}`] : [`zh:${target.shasum}`, target.h1]
@@ -74,14 +79,16 @@ async function hashesOf(registry: { fetchJson(path: string): Promise<{ json: unk
 }
 
 /** Serves the providers, and compares every hash of every VERSION.json with the data. */
-async function compareAll(providers: readonly SiteProvider[]): Promise<Tally> {
-  const tally = new Tally()
+async function compareAll(providers: readonly FakeRegistryProvider[]): Promise<NamedCounters> {
+  const tally = new NamedCounters()
   const wrong: string[] = []
-  await using registry = await startMirrorOver(await createRegistrySite(HOST, providers), { hosts: [HOST] })
+  await using registry = await startMirrorForFakeSite(await createFakeProviderRegistry(HOST, providers), {
+    hosts: [HOST],
+  })
   const versions = providers.flatMap(({ name, data }) =>
-    [...usableProvider(data).versions].map(([version, { targets }]) => ({ name, version, targets })),
+    [...findInstallableVersions(data).versions].map(([version, { targets }]) => ({ name, version, targets })),
   )
-  await forEachOf(versions, 8, async ({ name, version, targets }) => {
+  await forEachConcurrently(versions, 8, async ({ name, version, targets }) => {
     const fetchVersion = () => registry.fetchJson(`${HOST}/${name}/${version}.json`)
     const listedIn = ({ json }: Awaited<ReturnType<typeof fetchVersion>>) =>
       Object.entries<{ hashes: string[] }>(json.archives ?? {})
@@ -105,12 +112,12 @@ async function compareAll(providers: readonly SiteProvider[]): Promise<Tally> {
   return tally
 }
 
-function targetsOf({ data }: SiteProvider): ReadonlyMap<string, Target> {
-  return usableProvider(data).versions.get('0.1.0')?.targets ?? new Map()
+function targetsOf({ data }: FakeRegistryProvider): ReadonlyMap<string, DataSetPlatformArchive> {
+  return findInstallableVersions(data).versions.get('0.1.0')?.targets ?? new Map()
 }
 
 /** Derives an h1 from each zip's digest, so that it is unique and predictable. */
-function withSyntheticH1({ versions, ...rest }: ProviderData): ProviderData {
+function withSyntheticH1({ versions, ...rest }: DataSetProviderFile): DataSetProviderFile {
   const h1Of = (shasum: string): string => `h1:${createHash('sha256').update(shasum).digest('base64')}`
   return {
     ...rest,
@@ -124,7 +131,7 @@ function withSyntheticH1({ versions, ...rest }: ProviderData): ProviderData {
 type Packages = Record<string, { hashes: string[] }>
 
 /** Wraps a site to change `packages` in all download metadata. */
-function changePackages(site: Site, change: (packages: Packages) => void): Site {
+function changePackages(site: FakeSiteHandler, change: (packages: Packages) => void): FakeSiteHandler {
   return async (url) => {
     const reply = await site(url)
     if (reply === undefined || !url.includes('/download/') || url.includes('github.com')) return reply

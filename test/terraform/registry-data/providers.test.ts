@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { describeVectors } from '../protocol/vectors.ts'
-import { speaksKnownProtocol, type UsableVersion, usableProvider } from './client-rules.ts'
-import { type Provider, readProviders } from './data-set.ts'
-import { type MirrorAnswer, type RegistryMirror, startMirrorOverDataSet } from './registry-mirror.ts'
-import { forEachOf, Tally } from './tally.ts'
+import { describeWithTestVectors } from '../protocol/vectors.ts'
+import { findInstallableVersions, hasSupportedPluginProtocol, type InstallableVersion } from './client-rules.ts'
+import { type DataSetProvider, readDataSetProviders } from './data-set.ts'
+import { type MirrorJsonResponse, type RegistryDataMirror, startMirrorForDataSet } from './registry-mirror.ts'
+import { forEachConcurrently, NamedCounters } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
 /** Each version takes about fourteen requests to the origin. */
@@ -12,24 +12,24 @@ const LISTED = 'platforms listed, each with the zh of the data alone and a URL o
 const UNKNOWN_PROTOCOL =
   '  of them with protocols that a client would refuse of the registry, which no mirror document states'
 
-describeVectors('providers from real registry data', () => {
+describeWithTestVectors('providers from real registry data', () => {
   test('the mirror lists every provider, version and platform of the data set that clients can use', {
     timeout: 600_000,
   }, async () => {
-    const providers = readProviders()
+    const providers = readDataSetProviders()
     const served = providers.filter(({ name }) => name !== undefined)
-    const tally = new Tally(Object.keys(EXPECTED))
+    const tally = new NamedCounters(Object.keys(EXPECTED))
     const mismatches: string[] = []
-    await using registry = await startMirrorOverDataSet(HOST)
+    await using registry = await startMirrorForDataSet(HOST)
     const started = performance.now()
 
-    await forEachOf(providers, 4, async (provider) => {
+    await forEachConcurrently(providers, 4, async (provider) => {
       for (const problem of await checkIndex(registry, provider, tally)) mismatches.push(problem)
     })
     const versions = served.flatMap(({ name = '', data }) =>
-      chooseVersions(usableProvider(data).versions).map(([version, usable]) => ({ name, version, usable })),
+      chooseVersions(findInstallableVersions(data).versions).map(([version, usable]) => ({ name, version, usable })),
     )
-    await forEachOf(versions, VERSION_CONCURRENCY, async (each) => {
+    await forEachConcurrently(versions, VERSION_CONCURRENCY, async (each) => {
       for (const problem of await checkVersion(registry, each, tally)) mismatches.push(problem)
     })
     const { accepted, refused } = await countVerificationResults(registry)
@@ -60,7 +60,7 @@ const CHECKS_ALL_VERSIONS = process.env.HEAVY !== undefined
  * Every version in `npm run test:large`. Otherwise, the versions with an unusual spelling, and one from each group that
  * differs only in version number and digests.
  */
-function chooseVersions(versions: ReadonlyMap<string, UsableVersion>): [string, UsableVersion][] {
+function chooseVersions(versions: ReadonlyMap<string, InstallableVersion>): [string, InstallableVersion][] {
   const shapes = new Set<string>()
   return [...versions].filter(([version, { spelling, protocols, targets }]) => {
     const files = [...targets].map(([platform, { filename, download_url }]) => [platform, filename, download_url])
@@ -99,14 +99,18 @@ const EXPECTED = {
 }
 
 /** `index.json` has exactly the versions that a client could choose. */
-async function checkIndex(registry: RegistryMirror, provider: Provider, tally: Tally): Promise<string[]> {
+async function checkIndex(
+  registry: RegistryDataMirror,
+  provider: DataSetProvider,
+  tally: NamedCounters,
+): Promise<string[]> {
   const { group, name, data } = provider
   tally.add(`providers of the group ${group}`)
   tally.add('versions in the data', data.versions.length)
   tally.add('platforms in the data', data.versions.flatMap(({ targets }) => targets).length)
   if (name === undefined) return checkMisplaced(registry, provider, tally)
 
-  const { versions, leftOutVersions, leftOutPlatforms } = usableProvider(data)
+  const { versions, leftOutVersions, leftOutPlatforms } = findInstallableVersions(data)
   for (const { reason } of leftOutVersions) tally.add(`versions left out: ${reason}`)
   for (const { reason } of leftOutPlatforms) tally.add(`platforms left out: ${reason}`)
   const { status, json } = await registry.fetchJson(`${HOST}/${name}/index.json`)
@@ -123,7 +127,11 @@ async function checkIndex(registry: RegistryMirror, provider: Provider, tally: T
 }
 
 /** A file that the generator does not find has no address, however its path is interpreted. */
-async function checkMisplaced(registry: RegistryMirror, { file, data }: Provider, tally: Tally): Promise<string[]> {
+async function checkMisplaced(
+  registry: RegistryDataMirror,
+  { file, data }: DataSetProvider,
+  tally: NamedCounters,
+): Promise<string[]> {
   const [namespace, directory, type] = file
     .replace(/\.json(\.gz)?$/, '')
     .split('/')
@@ -144,15 +152,19 @@ async function checkMisplaced(registry: RegistryMirror, { file, data }: Provider
 interface RequestedVersion {
   readonly name: string
   readonly version: string
-  readonly usable: UsableVersion
+  readonly usable: InstallableVersion
 }
 
 /** `VERSION.json` has exactly the platforms of the data, each with the digest of its own zip and nothing else. */
-async function checkVersion(registry: RegistryMirror, requested: RequestedVersion, tally: Tally): Promise<string[]> {
+async function checkVersion(
+  registry: RegistryDataMirror,
+  requested: RequestedVersion,
+  tally: NamedCounters,
+): Promise<string[]> {
   const { name, version, usable } = requested
   if (usable.spelling !== version) tally.add('  of them spelled otherwise in the data, such as 1.14')
   if (version.includes('+')) tally.add('  of them with build metadata')
-  if (!speaksKnownProtocol(usable.protocols)) tally.add(UNKNOWN_PROTOCOL)
+  if (!hasSupportedPluginProtocol(usable.protocols)) tally.add(UNKNOWN_PROTOCOL)
 
   const { status, json } = await fetchWithRetries(registry, `${HOST}/${name}/${version}.json`)
   if (status !== 200) return [`${name} ${version}: ${status} ${json.code} ${json.error}`]
@@ -170,7 +182,7 @@ async function checkVersion(registry: RegistryMirror, requested: RequestedVersio
 }
 
 /** On a busy machine, the 8-second metadata deadline may pass. The fetch continues, so a retry succeeds. */
-async function fetchWithRetries(registry: RegistryMirror, path: string): Promise<MirrorAnswer> {
+async function fetchWithRetries(registry: RegistryDataMirror, path: string): Promise<MirrorJsonResponse> {
   for (let tries = 1; ; tries++) {
     const response = await registry.fetchJson(path)
     if (response.status !== 504 || tries === 20) return response
@@ -185,7 +197,7 @@ function isUrlOf(url: string, { name, version, platform }: RequestedVersion & { 
 }
 
 /** How many packages were accepted, by any rule, and how many were rejected. */
-async function countVerificationResults(registry: RegistryMirror): Promise<{ accepted: number; refused: number }> {
+async function countVerificationResults(registry: RegistryDataMirror): Promise<{ accepted: number; refused: number }> {
   const metrics = await registry.mirror.metrics()
   const lines = metrics.matchAll(/^terramirror_verification_verdicts_total\{verdict="([^"]+)"\} (\d+)$/gm)
   const counts = { accepted: 0, refused: 0 }

@@ -1,8 +1,8 @@
-import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
-import type { Reply, Site } from './data-origin.ts'
+import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import type { FakeSiteHandler, FakeSiteResponse } from './data-origin.ts'
 
 /** Serves responses by their full URL. Everything else is a 404. */
-export function createRecordedSite(responses: Readonly<Record<string, Reply | string>>): Site {
+export function createRecordedSite(responses: Readonly<Record<string, FakeSiteResponse | string>>): FakeSiteHandler {
   return (url) => {
     const response = Object.hasOwn(responses, url) ? responses[url] : undefined
     return typeof response === 'string' ? { body: response } : response
@@ -13,8 +13,11 @@ export function createRecordedSite(responses: Readonly<Record<string, Reply | st
  * Replaces the key in recorded download metadata by a test key, and adds a matching SHA256SUMS and signature. The real
  * ones were not recorded, and the real private key is unknown.
  */
-export async function withOwnKey(documentUrl: string, recorded: string): Promise<Record<string, Reply | string>> {
-  const key = await createOriginKey()
+export async function signRecordingWithTestKey(
+  documentUrl: string,
+  recorded: string,
+): Promise<Record<string, FakeSiteResponse | string>> {
+  const key = await createOriginSigningKey()
   const document = JSON.parse(recorded)
   const [listed] = document.signing_keys.gpg_public_keys
   document.signing_keys.gpg_public_keys = [{ ...listed, ascii_armor: key.asciiArmor, key_id: key.keyId }]

@@ -2,26 +2,26 @@ import { once } from 'node:events'
 import { Agent, request } from 'node:https'
 import { Worker } from 'node:worker_threads'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
-import { type Site, startDataOrigin } from './data-origin.ts'
+import { createTestCa } from '../../fixtures/tls-fixture.ts'
+import { type FakeSiteHandler, startMetadataOnlyOrigin } from './data-origin.ts'
 
 /** The hosts that download metadata links to, besides the registries. */
 const DOWNLOAD_HOSTS = ['github.com', 'releases.hashicorp.com', 'releases.example.com']
 
-export interface MirrorAnswer {
+export interface MirrorJsonResponse {
   readonly status: number
   // biome-ignore lint/suspicious/noExplicitAny: tests look into documents whose shape is what they test
   readonly json: any
 }
 
 /** A real mirror in front of a metadata-only origin, and a keep-alive client. */
-export interface RegistryMirror extends AsyncDisposable {
+export interface RegistryDataMirror extends AsyncDisposable {
   readonly mirror: TestMirror
   /** Requests a path below the base URL of the network mirror, e.g. `HOST/NAMESPACE/TYPE/index.json`. */
-  fetchJson(path: string): Promise<MirrorAnswer>
+  fetchJson(path: string): Promise<MirrorJsonResponse>
 }
 
-export interface RegistryMirrorOptions {
+export interface RegistryDataMirrorOptions {
   /** The registries that the mirror may query. */
   readonly hosts: readonly string[]
   /** Configuration of origins, by host. */
@@ -29,11 +29,11 @@ export interface RegistryMirrorOptions {
 }
 
 /** The site runs in this thread. */
-export async function startMirrorOver(site: Site, options: RegistryMirrorOptions) {
+export async function startMirrorForFakeSite(site: FakeSiteHandler, options: RegistryDataMirrorOptions) {
   await using opened = new AsyncDisposableStack()
-  const authority = await createTestAuthority()
+  const authority = await createTestCa()
   const certificate = await authority.issue([...options.hosts, ...DOWNLOAD_HOSTS])
-  const origin = opened.use(await startDataOrigin(site, certificate))
+  const origin = opened.use(await startMetadataOnlyOrigin(site, certificate))
   const registry = opened.use(await openMirror({ ...options, ...origin, caPem: authority.caPem }))
   const resources = opened.move()
   return {
@@ -45,9 +45,9 @@ export async function startMirrorOver(site: Site, options: RegistryMirrorOptions
 }
 
 /** The origin serves the whole data set from a worker thread. */
-export async function startMirrorOverDataSet(host: string): Promise<RegistryMirror> {
+export async function startMirrorForDataSet(host: string): Promise<RegistryDataMirror> {
   await using opened = new AsyncDisposableStack()
-  const authority = await createTestAuthority()
+  const authority = await createTestCa()
   const certificate = await authority.issue([host, ...DOWNLOAD_HOSTS])
   const worker = new Worker(new URL('./registry-origin-worker.ts', import.meta.url), {
     workerData: { host, certificate },
@@ -68,8 +68,8 @@ export async function startMirrorOverDataSet(host: string): Promise<RegistryMirr
 }
 
 async function openMirror(
-  options: RegistryMirrorOptions & { address: string; proxy: string; caPem: string },
-): Promise<RegistryMirror> {
+  options: RegistryDataMirrorOptions & { address: string; proxy: string; caPem: string },
+): Promise<RegistryDataMirror> {
   const { hosts, address, proxy, caPem, origins = {} } = options
   const mirror = await startMirror({
     origin: { hosts, address, caPem },
@@ -92,7 +92,7 @@ async function openMirror(
   }
 }
 
-function get(path: string, { port, agent }: { port: string; agent: Agent }): Promise<MirrorAnswer> {
+function get(path: string, { port, agent }: { port: string; agent: Agent }): Promise<MirrorJsonResponse> {
   return new Promise((resolve, reject) => {
     const outgoing = request(
       { host: '127.0.0.1', servername: 'localhost', port, path, agent, headers: { host: `localhost:${port}` } },

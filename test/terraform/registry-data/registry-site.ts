@@ -1,17 +1,28 @@
-import { createOriginKey, type OriginKey } from '../../fixtures/origin/origin-key.ts'
-import type { Reply, Site } from './data-origin.ts'
-import { type ProviderData, readKeys, type Target, type VersionEntry } from './data-set.ts'
-import { downloadDocument, type ListedKey, listedKey, sha256Sums, versionsDocument } from './v1-documents.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import type { FakeSiteHandler, FakeSiteResponse } from './data-origin.ts'
+import {
+  type DataSetPlatformArchive,
+  type DataSetProviderFile,
+  type DataSetProviderVersion,
+  readDataSetSigningKeys,
+} from './data-set.ts'
+import {
+  type GpgPublicKeyEntry,
+  renderProviderDownloadJson,
+  renderProviderVersionsJson,
+  renderSha256Sums,
+  toGpgPublicKeyEntry,
+} from './v1-documents.ts'
 
-export interface SiteProvider {
+export interface FakeRegistryProvider {
   /** `NAMESPACE/TYPE`. */
   readonly name: string
-  readonly data: ProviderData
+  readonly data: DataSetProviderFile
 }
 
 interface Download {
-  readonly entry: VersionEntry
-  readonly target: Target
+  readonly entry: DataSetProviderVersion
+  readonly target: DataSetPlatformArchive
 }
 
 /**
@@ -21,13 +32,16 @@ interface Download {
  * The real private keys are unknown, so a test key replaces a provider's last listed key, and signs. For a provider
  * without keys, `gpg_public_keys` is null and the signature is a 404.
  */
-export async function createRegistrySite(host: string, providers: readonly SiteProvider[]): Promise<Site> {
-  const key = await createOriginKey()
+export async function createFakeProviderRegistry(
+  host: string,
+  providers: readonly FakeRegistryProvider[],
+): Promise<FakeSiteHandler> {
+  const key = await createOriginSigningKey()
   const served = new Map<string, ServedProvider>()
   for (const { name, data } of providers) {
     served.set(name, new ServedProvider(data, await substituteLast(await listedKeys(name), key)))
   }
-  const sums = new Map<string, Target[]>()
+  const sums = new Map<string, DataSetPlatformArchive[]>()
   const signatures = new Map<string, string>()
   for (const provider of served.values()) {
     for (const { shasums_url, shasums_signature_url, targets } of provider.data.versions) {
@@ -37,7 +51,7 @@ export async function createRegistrySite(host: string, providers: readonly SiteP
   }
   const sumsBytes = (url: string): Buffer | undefined => {
     const targets = sums.get(url)
-    return targets === undefined ? undefined : Buffer.from(sha256Sums(targets))
+    return targets === undefined ? undefined : Buffer.from(renderSha256Sums(targets))
   }
   const base = `https://${host}/v1/providers/`
   return async (url) => {
@@ -56,12 +70,12 @@ export async function createRegistrySite(host: string, providers: readonly SiteP
 const OCTETS = { 'content-type': 'application/octet-stream' }
 
 class ServedProvider {
-  readonly data: ProviderData
-  readonly keys: readonly ListedKey[]
+  readonly data: DataSetProviderFile
+  readonly keys: readonly GpgPublicKeyEntry[]
   /** By path. The generator writes one file for each, so the later entry for a duplicate version wins. */
   readonly #downloads = new Map<string, Download>()
 
-  constructor(data: ProviderData, keys: readonly ListedKey[]) {
+  constructor(data: DataSetProviderFile, keys: readonly GpgPublicKeyEntry[]) {
     this.data = data
     this.keys = keys
     for (const entry of data.versions) {
@@ -71,17 +85,17 @@ class ServedProvider {
     }
   }
 
-  respond(path: string): Reply | undefined {
-    if (path === 'versions') return { body: versionsDocument(this.data) }
+  respond(path: string): FakeSiteResponse | undefined {
+    if (path === 'versions') return { body: renderProviderVersionsJson(this.data) }
     const download = this.#downloads.get(path)
-    return download && { body: downloadDocument(download.entry, download.target, this.keys) }
+    return download && { body: renderProviderDownloadJson(download.entry, download.target, this.keys) }
   }
 }
 
-function listedKeys(name: string): Promise<ListedKey[]> {
-  return Promise.all(readKeys(name).map(listedKey))
+function listedKeys(name: string): Promise<GpgPublicKeyEntry[]> {
+  return Promise.all(readDataSetSigningKeys(name).map(toGpgPublicKeyEntry))
 }
 
-async function substituteLast(keys: readonly ListedKey[], own: OriginKey): Promise<ListedKey[]> {
+async function substituteLast(keys: readonly GpgPublicKeyEntry[], own: OriginSigningKey): Promise<GpgPublicKeyEntry[]> {
   return keys.length === 0 ? [] : [...keys.slice(0, -1), { ascii_armor: own.asciiArmor, key_id: own.keyId }]
 }

@@ -4,11 +4,11 @@ import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { sharedData } from '../../shared-data.ts'
-import { describeVectors, readJsonVector, readVector } from '../protocol/vectors.ts'
-import { canonicalVersion } from './client-rules.ts'
-import type { Reply } from './data-origin.ts'
-import { createRecordedSite, withOwnKey } from './recorded-site.ts'
-import { startMirrorOver } from './registry-mirror.ts'
+import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../protocol/vectors.ts'
+import { toCanonicalVersion } from './client-rules.ts'
+import type { FakeSiteResponse } from './data-origin.ts'
+import { createRecordedSite, signRecordingWithTestKey } from './recorded-site.ts'
+import { startMirrorForFakeSite } from './registry-mirror.ts'
 
 const DIRECTORY = 'responses/'
 const TERRAFORM = 'registry.terraform.io'
@@ -103,7 +103,7 @@ const SERVICES: readonly { readonly host: string; readonly base: string | undefi
 /** Files without a response about providers. */
 const NOT_ABOUT_PROVIDERS = ['recorded-exchanges.json', 'module-source-forms.json']
 
-describeVectors('recorded provider registry responses', () => {
+describeWithTestVectors('recorded provider registry responses', () => {
   test('the test tables cover exactly the recorded response files', () => {
     const directory = sharedData(`vectors/${DIRECTORY}`)
     const files = readdirSync(directory, { recursive: true, withFileTypes: true })
@@ -119,9 +119,9 @@ describeVectors('recorded provider registry responses', () => {
   })
 
   test.each(LISTS)('the recorded version list $file is served completely', async ({ file, host, name, count }) => {
-    const recorded = readVector(DIRECTORY + file)
+    const recorded = readTestVector(DIRECTORY + file)
     const site = createRecordedSite(registry(host, { [`${name}/versions`]: recorded }))
-    await using mirror = await startMirrorOver(site, { hosts: [host] })
+    await using mirror = await startMirrorForFakeSite(site, { hosts: [host] })
     const { status, json } = await mirror.fetchJson(`${host}/${name}/index.json`)
     expect([status, ...Object.keys(json.versions).sort()]).toEqual([200, ...versionsIn(recorded)])
     expect(versionsIn(recorded)).toHaveLength(count)
@@ -133,11 +133,11 @@ describeVectors('recorded provider registry responses', () => {
       const { host = '', name = '', file: list = '' } = recorded.list ?? {}
       const site = createRecordedSite(
         registry(host, {
-          [`${name}/versions`]: readVector(DIRECTORY + list),
-          [`${name}/${recorded.version}/download/linux/amd64`]: readVector(DIRECTORY + recorded.file),
+          [`${name}/versions`]: readTestVector(DIRECTORY + list),
+          [`${name}/${recorded.version}/download/linux/amd64`]: readTestVector(DIRECTORY + recorded.file),
         }),
       )
-      await using mirror = await startMirrorOver(site, { hosts: [host] })
+      await using mirror = await startMirrorForFakeSite(site, { hosts: [host] })
       const { status, json } = await mirror.fetchJson(`${host}/${name}/${recorded.version}.json`)
       expect([status, json.code]).toEqual([502, 'CHECKSUMS_INVALID'])
       expect(json.error).toContain('has no SHA256SUMS for this version: checksums 404')
@@ -150,10 +150,10 @@ describeVectors('recorded provider registry responses', () => {
       const { host = '', name = '', file: list = '' } = recorded.list ?? {}
       const url = `https://${host}/v1/providers/${name}/${recorded.version}/download/linux/amd64`
       const site = createRecordedSite({
-        ...registry(host, { [`${name}/versions`]: readVector(DIRECTORY + list) }),
-        ...(await withOwnKey(url, readVector(DIRECTORY + recorded.file))),
+        ...registry(host, { [`${name}/versions`]: readTestVector(DIRECTORY + list) }),
+        ...(await signRecordingWithTestKey(url, readTestVector(DIRECTORY + recorded.file))),
       })
-      await using mirror = await startMirrorOver(site, { hosts: [host] })
+      await using mirror = await startMirrorForFakeSite(site, { hosts: [host] })
       const { status, json } = await mirror.fetchJson(`${host}/${name}/${recorded.version}.json`)
       expect([status, Object.keys(json.archives), json.archives.linux_amd64?.hashes]).toEqual([
         200,
@@ -162,7 +162,7 @@ describeVectors('recorded provider registry responses', () => {
       ])
       // The other listed platforms were requested and not found, which is logged for each.
       const absent = mirror.mirror.logLines.filter(({ msg }) => msg === 'the origin does not publish a listed platform')
-      const { versions } = JSON.parse(readVector(DIRECTORY + list))
+      const { versions } = JSON.parse(readTestVector(DIRECTORY + list))
       const listed = versions.find(({ version }: { version: string }) => version === recorded.version).platforms
       expect(absent).toHaveLength(listed.length - 1)
     },
@@ -171,8 +171,8 @@ describeVectors('recorded provider registry responses', () => {
   test.each(NOT_VERSION_LISTS)(
     'an unrelated response in place of a version list gives no versions: $file',
     async ({ file, status, code }) => {
-      const site = createRecordedSite(registry(TERRAFORM, { 'acme/widget/versions': readVector(DIRECTORY + file) }))
-      await using mirror = await startMirrorOver(site, { hosts: [TERRAFORM] })
+      const site = createRecordedSite(registry(TERRAFORM, { 'acme/widget/versions': readTestVector(DIRECTORY + file) }))
+      await using mirror = await startMirrorForFakeSite(site, { hosts: [TERRAFORM] })
       const response = await mirror.fetchJson(`${TERRAFORM}/acme/widget/index.json`)
       expect([response.status, response.json.code]).toEqual([status, code])
       if (status === 200) expect(response.json).toEqual({ versions: {} })
@@ -182,8 +182,8 @@ describeVectors('recorded provider registry responses', () => {
   test.each(CASSETTES)(
     'replaying the cassette $file gives its provider versions, or 404 if it has none',
     async ({ file, host, name, count }) => {
-      const responses = cassette(readVector(`${DIRECTORY}${TERRAFORM}/vcr/${file}`))
-      await using mirror = await startMirrorOver(createRecordedSite(responses), { hosts: [host] })
+      const responses = cassette(readTestVector(`${DIRECTORY}${TERRAFORM}/vcr/${file}`))
+      await using mirror = await startMirrorForFakeSite(createRecordedSite(responses), { hosts: [host] })
       const { status, json } = await mirror.fetchJson(`${host}/${name}/index.json`)
       if (count === undefined) {
         expect([status, json.code]).toEqual([404, 'PROVIDER_NOT_FOUND'])
@@ -196,12 +196,12 @@ describeVectors('recorded provider registry responses', () => {
   )
 
   test('each recorded discovery document leads to its provider service, or to NO_PROVIDER_SERVICE', async () => {
-    const documents = readJsonVector(`${DIRECTORY}discovery.json`) as {
+    const documents = readJsonTestVector(`${DIRECTORY}discovery.json`) as {
       body: unknown
       headers?: Record<string, string>
     }[]
     expect(documents).toHaveLength(SERVICES.length)
-    const responses: Record<string, Reply | string> = {}
+    const responses: Record<string, FakeSiteResponse | string> = {}
     for (const [index, { host, base }] of SERVICES.entries()) {
       const { body, headers } = documents[index] ?? {}
       if (base !== undefined) responses[`${base}acme/widget/versions`] = '{"versions":[{"version":"1.2.3"}]}'
@@ -211,7 +211,7 @@ describeVectors('recorded provider registry responses', () => {
         ...(headers && { headers }),
       }
     }
-    await using mirror = await startMirrorOver(createRecordedSite(responses), {
+    await using mirror = await startMirrorForFakeSite(createRecordedSite(responses), {
       hosts: SERVICES.map(({ host }) => host),
     })
     for (const { host, base } of SERVICES) {
@@ -224,12 +224,12 @@ describeVectors('recorded provider registry responses', () => {
   })
 
   test('recorded module paths without an origin host give 404 if the default origin has no modules', async () => {
-    const exchanges = readJsonVector(`${DIRECTORY}recorded-exchanges.json`) as { request: string }[]
+    const exchanges = readJsonTestVector(`${DIRECTORY}recorded-exchanges.json`) as { request: string }[]
     const paths = exchanges.flatMap(({ request }) => URL.parse(request.split(' ')[1] ?? '')?.pathname ?? [])
     expect(exchanges).toHaveLength(12)
     expect(paths).toHaveLength(10)
     expect(paths.filter((path) => path.includes('/providers/'))).toEqual([])
-    await using registryMirror = await startMirrorOver(createRecordedSite({}), { hosts: [TERRAFORM] })
+    await using registryMirror = await startMirrorForFakeSite(createRecordedSite({}), { hosts: [TERRAFORM] })
     for (const path of paths) {
       const response = await registryMirror.mirror.request(encodeURI(path))
       // Some paths have placeholders, or belong to a registry with a base path of its own.
@@ -238,12 +238,12 @@ describeVectors('recorded provider registry responses', () => {
       expect([response.status, codes.includes(response.json().code)], path).toEqual([404, true])
     }
     // This file has header values and source strings, not responses.
-    expect(Object.keys(readJsonVector(`${DIRECTORY}module-source-forms.json`) as object).length).toBeGreaterThan(0)
+    expect(Object.keys(readJsonTestVector(`${DIRECTORY}module-source-forms.json`) as object).length).toBeGreaterThan(0)
   })
 })
 
 /** A registry with these responses, by their paths below its provider service. */
-function registry(host: string, responses: Record<string, string>): Record<string, Reply | string> {
+function registry(host: string, responses: Record<string, string>): Record<string, FakeSiteResponse | string> {
   const entries = Object.entries(responses).map(([path, body]) => [`https://${host}/v1/providers/${path}`, body])
   return { [`https://${host}/.well-known/terraform.json`]: DISCOVERY, ...Object.fromEntries(entries) }
 }
@@ -251,11 +251,11 @@ function registry(host: string, responses: Record<string, string>): Record<strin
 /** The canonical versions of a list, sorted by text. */
 function versionsIn(recorded: string): string[] {
   const { versions }: { versions: { version: string }[] } = JSON.parse(recorded)
-  return versions.flatMap(({ version }) => canonicalVersion(version) ?? []).sort()
+  return versions.flatMap(({ version }) => toCanonicalVersion(version) ?? []).sort()
 }
 
 /** The responses of a VCR cassette, by URL. */
-function cassette(recorded: string): Record<string, Reply> {
+function cassette(recorded: string): Record<string, FakeSiteResponse> {
   interface Interaction {
     readonly request: { readonly uri: string }
     readonly response: { readonly status: { readonly code: number }; readonly body: { readonly string: string } }

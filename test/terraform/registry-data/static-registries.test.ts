@@ -3,9 +3,9 @@ import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { sharedData } from '../../shared-data.ts'
-import { describeVectors } from '../protocol/vectors.ts'
+import { describeWithTestVectors } from '../protocol/vectors.ts'
 import { createRecordedSite } from './recorded-site.ts'
-import { startMirrorOver } from './registry-mirror.ts'
+import { startMirrorForFakeSite } from './registry-mirror.ts'
 
 /** Serves real static registries unchanged, and checks what the mirror can use of them. */
 
@@ -46,7 +46,7 @@ const SITES = [
 
 const root = sharedData('vectors/static-registries/')
 
-describeVectors('real registries made of static files', () => {
+describeWithTestVectors('real registries made of static files', () => {
   test('the test table covers exactly the files of the static registries', () => {
     const files = readdirSync(root, { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
@@ -65,7 +65,9 @@ describeVectors('real registries made of static files', () => {
       urlOf(file),
       readFileSync(new URL(`${site}/${file}`, root), 'utf8'),
     ])
-    await using mirror = await startMirrorOver(createRecordedSite(Object.fromEntries(responses)), { hosts: [host] })
+    await using mirror = await startMirrorForFakeSite(createRecordedSite(Object.fromEntries(responses)), {
+      hosts: [host],
+    })
 
     const index = await mirror.fetchJson(`${host}/${provider}/index.json`)
     expect([index.status, index.json.code, index.json.upstream_url]).toEqual([404, 'PROVIDER_NOT_FOUND', requestedUrl])
@@ -84,7 +86,7 @@ describeVectors('real registries made of static files', () => {
       'https://azizsoule.github.io/.well-known/terraform.json': '{"providers.v1":"/v1/"}',
       'https://azizsoule.github.io/v1/azizsoule/hostinger/versions': { body: index },
     })
-    await using mirror = await startMirrorOver(site, { hosts: ['azizsoule.github.io'] })
+    await using mirror = await startMirrorForFakeSite(site, { hosts: ['azizsoule.github.io'] })
     const { status, json } = await mirror.fetchJson('azizsoule.github.io/azizsoule/hostinger/index.json')
     expect([status, json.code]).toEqual([502, 'UPSTREAM_INVALID'])
     expect(json.error).toContain('no array "versions"')
@@ -114,7 +116,7 @@ test('a provider is not found if its registry serves index.json instead of versi
     }),
     [`${base}SHA256SUMS`]: `${DIGEST}  terraform-provider-widget_1.0.0_linux_amd64.zip\n`,
   })
-  await using mirror = await startMirrorOver(site, { hosts: [host] })
+  await using mirror = await startMirrorForFakeSite(site, { hosts: [host] })
   const { status, json } = await mirror.fetchJson(`${host}/t0tt1/widget/index.json`)
   expect([status, json.code, json.upstream_url]).toEqual([404, 'PROVIDER_NOT_FOUND', `${base}versions`])
 })
@@ -135,7 +137,7 @@ test.each([
     [`${base}SHA256SUMS`]: `${DIGEST}  terraform-provider-widget_1.0.0_linux_amd64.zip\n`,
   })
   const origins = { [host]: { verification: { signatures: expected.signatures } } }
-  await using mirror = await startMirrorOver(site, { hosts: [host], origins })
+  await using mirror = await startMirrorForFakeSite(site, { hosts: [host], origins })
   const { status, json } = await mirror.fetchJson(`${host}/t0tt1/widget/1.0.0.json`)
   expect([status, json.code, json.archives?.linux_amd64.hashes]).toEqual([
     expected.status,
@@ -160,7 +162,7 @@ test('platforms that are in SHA256SUMS but not in the version list are served (c
     ...Object.fromEntries(documents),
   })
   const origins = { [host]: { verification: { signatures: 'whenListed' } } }
-  await using mirror = await startMirrorOver(site, { hosts: [host], origins })
+  await using mirror = await startMirrorForFakeSite(site, { hosts: [host], origins })
   const { json } = await mirror.fetchJson(`${host}/acme/widget/1.0.0.json`)
   expect(Object.keys(json.archives)).toEqual(platforms)
 })

@@ -1,5 +1,5 @@
 /** Counters that a test prints as a table. */
-export class Tally {
+export class NamedCounters {
   readonly #counts: Map<string, number>
 
   /** `names` come first in the table, even with a count of zero. */
@@ -28,7 +28,7 @@ export class Tally {
 }
 
 /** Rejects on the first failure. */
-export async function forEachOf<T>(
+export async function forEachConcurrently<T>(
   items: Iterable<T>,
   concurrency: number,
   work: (item: T) => Promise<void>,

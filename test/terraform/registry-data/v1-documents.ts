@@ -1,5 +1,5 @@
 import { readKey } from 'openpgp'
-import type { ProviderData, Target, VersionEntry } from './data-set.ts'
+import type { DataSetPlatformArchive, DataSetProviderFile, DataSetProviderVersion } from './data-set.ts'
 
 /**
  * Renders the responses of registry.opentofu.org from its data set, as its generator does: the same key order, two
@@ -8,13 +8,13 @@ import type { ProviderData, Target, VersionEntry } from './data-set.ts'
  */
 
 /** One entry of `gpg_public_keys`. */
-export interface ListedKey {
+export interface GpgPublicKeyEntry {
   readonly ascii_armor: string
   readonly key_id: string
 }
 
 /** `NAMESPACE/TYPE/versions`. Without warnings the key is left out. */
-export function versionsDocument({ versions, warnings = [] }: ProviderData): string {
+export function renderProviderVersionsJson({ versions, warnings = [] }: DataSetProviderFile): string {
   return goJson({
     versions: versions.map(({ version, protocols, targets }) => ({
       version,
@@ -29,7 +29,11 @@ export function versionsDocument({ versions, warnings = [] }: ProviderData): str
  * `NAMESPACE/TYPE/VERSION/download/OS/ARCH`. Without keys, the list is `null`. In the 2026 format, `packages` has the
  * hashes and sizes of all platforms.
  */
-export function downloadDocument(entry: VersionEntry, target: Target, keys: readonly ListedKey[]): string {
+export function renderProviderDownloadJson(
+  entry: DataSetProviderVersion,
+  target: DataSetPlatformArchive,
+  keys: readonly GpgPublicKeyEntry[],
+): string {
   const { os, arch, filename, download_url, shasum } = target
   const { protocols, shasums_url, shasums_signature_url } = entry
   return goJson({
@@ -47,12 +51,12 @@ export function downloadDocument(entry: VersionEntry, target: Target, keys: read
 }
 
 /** The files of a version, as `sha256sum` prints them. The data has no SHA256SUMS of its own. */
-export function sha256Sums(targets: readonly Target[]): string {
+export function renderSha256Sums(targets: readonly DataSetPlatformArchive[]): string {
   return targets.map(({ shasum, filename }) => `${shasum}  ${filename}\n`).join('')
 }
 
 /** A key of the data set as the registry lists it. The id is empty if the key cannot be read. */
-export async function listedKey(armor: string): Promise<ListedKey> {
+export async function toGpgPublicKeyEntry(armor: string): Promise<GpgPublicKeyEntry> {
   try {
     const key = await readKey({ armoredKey: armor })
     return { ascii_armor: armor, key_id: key.getKeyID().toHex().toUpperCase() }
@@ -61,7 +65,7 @@ export async function listedKey(armor: string): Promise<ListedKey> {
   }
 }
 
-function packages(targets: readonly Target[]): unknown {
+function packages(targets: readonly DataSetPlatformArchive[]): unknown {
   const entries = targets.map(({ os, arch, shasum, h1, size }) => [
     `${os}_${arch}`,
     { hashes: [`zh:${shasum}`, h1], package_size: size },

@@ -9,18 +9,25 @@ import {
 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import type {
-  ChecksumsClaim,
-  PlatformClaim,
+  PlatformFetchResult,
   PublishedPlatform,
   SigningKey,
+  UnverifiedChecksums,
 } from '../../../src/terraform/protocol/release-claim.ts'
 import { authenticateRelease, type VerificationRules } from '../../../src/terraform/verify/authenticate-release.ts'
-import { day, forge, listed, makeKey, now, sign } from './key-fixture.ts'
-import { hasVectors, readVector } from './vectors.ts'
+import {
+  daysFromFixedNow,
+  FIXED_NOW,
+  generatePgpKey,
+  signDetached,
+  signWithoutChecks,
+  toSigningKeyEntry,
+} from './key-fixture.ts'
+import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
 
-const acme = await makeKey()
-const other = await makeKey()
-const keys = [listed(acme.publicKey)]
+const acme = await generatePgpKey()
+const other = await generatePgpKey()
+const keys = [toSigningKeyEntry(acme.publicKey)]
 const sumsUrl = 'https://acme.example/SHA256SUMS'
 const signatureUrl = 'https://acme.example/SHA256SUMS.sig'
 
@@ -38,9 +45,9 @@ function sumsOf(platforms: readonly string[], generation = 1): Buffer {
 
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
 const sums = sumsOf(PLATFORMS)
-const signature = await sign(sums, acme.privateKey, day(-100))
+const signature = await signDetached(sums, acme.privateKey, daysFromFixedNow(-100))
 
-function checksums(fields: Partial<ChecksumsClaim> = {}): ChecksumsClaim {
+function checksums(fields: Partial<UnverifiedChecksums> = {}): UnverifiedChecksums {
   return {
     sumsUrl: `${sumsUrl}?token=secret`,
     signatureUrl: `${signatureUrl}?token=secret`,
@@ -68,12 +75,12 @@ function published(platform: string, fields: Partial<PublishedPlatform> = {}): P
 }
 
 function authenticate(
-  platforms: readonly PlatformClaim[],
-  checksumFiles: readonly ChecksumsClaim[] = [checksums()],
+  platforms: readonly PlatformFetchResult[],
+  checksumFiles: readonly UnverifiedChecksums[] = [checksums()],
   rules: Partial<VerificationRules> = {},
 ) {
   const all: VerificationRules = { signatures: 'required', expiredKeys: 'accept', everSigned: false, ...rules }
-  return authenticateRelease({ platforms, checksums: checksumFiles }, all, now)
+  return authenticateRelease({ platforms, checksums: checksumFiles }, all, FIXED_NOW)
 }
 
 /** Authenticates a release with one platform, and returns the error that rejects it. */
@@ -133,26 +140,29 @@ describe('a signed release', () => {
 
   it("the digest is found by the metadata's file name, even without a shasum", async () => {
     const odd = Buffer.from(`${digestOf('x')}  terraform-provider-other_v1.2.0_linux_amd64.zip\n`)
-    const checksumFile = checksums({ sums: odd, signature: await sign(odd, acme.privateKey, day(-100)) })
+    const checksumFile = checksums({
+      sums: odd,
+      signature: await signDetached(odd, acme.privateKey, daysFromFixedNow(-100)),
+    })
     const filename = 'terraform-provider-other_v1.2.0_linux_amd64.zip'
     const { packages } = await authenticate([published('linux_amd64', { filename, shasum: undefined })], [checksumFile])
     expect(packages[0]?.digest).toBe(digestOf('x'))
   })
 
   it('a signature is accepted if its key is listed second, or after an unreadable key', async () => {
-    const two = published('linux_amd64', { signingKeys: [listed(other.publicKey), ...keys] })
-    const broken = published('linux_arm64', { signingKeys: [listed('broken'), ...keys] })
+    const two = published('linux_amd64', { signingKeys: [toSigningKeyEntry(other.publicKey), ...keys] })
+    const broken = published('linux_arm64', { signingKeys: [toSigningKeyEntry('broken'), ...keys] })
     expect((await authenticate([two, broken])).packages).toHaveLength(2)
   })
 
   it('a release is rejected if its signing key is unlisted or unreadable', async () => {
-    const stranger = published('linux_amd64', { signingKeys: [listed(other.publicKey)] })
+    const stranger = published('linux_amd64', { signingKeys: [toSigningKeyEntry(other.publicKey)] })
     expect(await expectRejection([stranger])).toMatchObject({
       code: 'SIGNATURE_INVALID',
       mayBeMixed: true,
       fields: { upstreamUrl: signatureUrl },
     })
-    const broken = published('linux_amd64', { signingKeys: [listed('broken')] })
+    const broken = published('linux_amd64', { signingKeys: [toSigningKeyEntry('broken')] })
     expect(await expectRejection([broken])).toMatchObject({ code: 'KEY_UNREADABLE', mayBeMixed: false })
   })
 
@@ -241,9 +251,9 @@ describe('a signed release', () => {
   })
 
   it('a key that expired after signing gives a warning, or an error with expiredKeys: refuse', async () => {
-    const old = await makeKey({ keyExpirationTime: 950 * 86_400 })
-    const checksumFile = checksums({ signature: await sign(sums, old.privateKey, day(-100)) })
-    const one = [published('linux_amd64', { signingKeys: [listed(old.publicKey)] })]
+    const old = await generatePgpKey({ keyExpirationTime: 950 * 86_400 })
+    const checksumFile = checksums({ signature: await signDetached(sums, old.privateKey, daysFromFixedNow(-100)) })
+    const one = [published('linux_amd64', { signingKeys: [toSigningKeyEntry(old.publicKey)] })]
     const { notes, packages } = await authenticate(one, [checksumFile])
     expect(packages).toHaveLength(1)
     expect(notes).toEqual([{ level: 'warn', text: expect.stringContaining('expired') }])
@@ -253,9 +263,11 @@ describe('a signed release', () => {
   })
 
   it('a weak signature is reported once for all platforms', async () => {
-    const rsa = await makeKey({ type: 'rsa', rsaBits: 2048 })
-    const checksumFile = checksums({ signature: await forge(sums, rsa.privateKey, { date: day(-100), hash: 2 }) })
-    const signingKeys = [listed(rsa.publicKey)]
+    const rsa = await generatePgpKey({ type: 'rsa', rsaBits: 2048 })
+    const checksumFile = checksums({
+      signature: await signWithoutChecks(sums, rsa.privateKey, { date: daysFromFixedNow(-100), hash: 2 }),
+    })
+    const signingKeys = [toSigningKeyEntry(rsa.publicKey)]
     const two = [published('linux_amd64', { signingKeys }), published('linux_arm64', { signingKeys })]
     expect((await authenticate(two, [checksumFile])).notes).toEqual([
       { level: 'info', text: expect.stringContaining('weak') },
@@ -366,7 +378,7 @@ describe('an unsigned release', () => {
 
 describe('two SHA256SUMS of one release', () => {
   const signedChecksums = async (bytes: Buffer) =>
-    checksums({ sums: bytes, signature: await sign(bytes, acme.privateKey, day(-100)) })
+    checksums({ sums: bytes, signature: await signDetached(bytes, acme.privateKey, daysFromFixedNow(-100)) })
 
   it('two SHA256SUMS of one release are both accepted if they agree', async () => {
     const checksumFiles = [
@@ -450,7 +462,10 @@ describe('platforms without download metadata', () => {
     ['a name with a path', lines(zip('linux_amd64'), '../a_linux_arm64.zip')],
     ['a name with a control character', lines(zip('linux_amd64'), 'a\u0001_linux_arm64.zip')],
   ])('a platform is not inferred if SHA256SUMS has %s for it', async (_, bytes) => {
-    const checksumFile = checksums({ sums: bytes, signature: await sign(bytes, acme.privateKey, day(-100)) })
+    const checksumFile = checksums({
+      sums: bytes,
+      signature: await signDetached(bytes, acme.privateKey, daysFromFixedNow(-100)),
+    })
     const { unanswered } = await authenticate(
       [published('linux_amd64', { shasum: undefined }), failed('linux_arm64')],
       [checksumFile],
@@ -465,14 +480,19 @@ describe('platforms without download metadata', () => {
   })
 })
 
-describe.skipIf(!hasVectors)('a real release', () => {
+describe.skipIf(!hasTestVectors)('a real release', () => {
   it("the real null provider 3.1.0 is verified with HashiCorp's current key", async () => {
     const path = 'signatures/terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
-    const checksumFile = checksums({ sums: readVector(path), signature: readVector(`${path}.72D7468F.sig`) })
+    const checksumFile = checksums({
+      sums: readTestVectorBytes(path),
+      signature: readTestVectorBytes(`${path}.72D7468F.sig`),
+    })
     const real = published('linux_amd64', {
       filename: 'terraform-provider-null_3.1.0_linux_amd64.zip',
       shasum: undefined,
-      signingKeys: [listed(readVector('signatures/keys/hashicorp-releases-terraform-repo.asc').toString())],
+      signingKeys: [
+        toSigningKeyEntry(readTestVectorBytes('signatures/keys/hashicorp-releases-terraform-repo.asc').toString()),
+      ],
     })
     const { packages, notes } = await authenticate([real], [checksumFile])
     expect(packages[0]?.authentication).toMatchObject({ signer: { keyId: '34365D9472D7468F', keyExpired: true } })

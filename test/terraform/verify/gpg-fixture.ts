@@ -8,7 +8,7 @@ import { hasPrograms } from '../../prerequisites.ts'
 export const hasGpg = hasPrograms('gpg')
 
 /** Disposing deletes the key ring. */
-export interface Gpg extends AsyncDisposable {
+export interface TempGpgKeyring extends AsyncDisposable {
   /** The key ring, for `GNUPGHOME`. */
   readonly home: string
   /** Runs gpg on a day such as `20240101`, and returns its standard output. @throws unless it exits with 0 */
@@ -22,7 +22,7 @@ export interface Gpg extends AsyncDisposable {
 }
 
 /** Opens an empty key ring. Every command runs at a made-up time, so that keys can be old. */
-export async function openGpg(): Promise<Gpg> {
+export async function createTempGpgKeyring(): Promise<TempGpgKeyring> {
   const home = await mkdtemp(join(tmpdir(), 'terramirror-gpg-'))
   const run = (day: string, args: readonly string[], input: Buffer = Buffer.alloc(0)): Buffer => {
     const common = ['--homedir', home, '--batch', '--quiet', '--yes', '--pinentry-mode', 'loopback', '--passphrase', '']

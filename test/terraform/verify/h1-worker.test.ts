@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import { PackageHasher } from '../../../src/terraform/verify/h1-worker.ts'
 import { hashPackageZip } from '../../../src/terraform/verify/package-h1.ts'
-import { makeZip, openFolder } from './zip-fixture.ts'
+import { createScratchDirectory, makeZip } from './zip-fixture.ts'
 
 const run = promisify(execFile)
 const root = new URL('../../../', import.meta.url)
@@ -16,8 +16,8 @@ const root = new URL('../../../', import.meta.url)
 /** A worker that counts its jobs, and does what the path says. */
 const FAKE_WORKER = `
 import { parentPort, threadId } from 'node:worker_threads'
-import { exitWhenAsked } from ${JSON.stringify(new URL('src/base/concurrency/stoppable-thread.ts', root).href)}
-exitWhenAsked()
+import { exitThreadOnStopRequest } from ${JSON.stringify(new URL('src/base/concurrency/stoppable-thread.ts', root).href)}
+exitThreadOnStopRequest()
 let running = 0
 parentPort.on('message', async (path) => {
   if (path === 'throw') throw new Error('odd job')
@@ -30,7 +30,7 @@ parentPort.on('message', async (path) => {
 })`
 
 async function createHasherWithFakeWorker(options: { jobTimeoutMs?: number; idleMs?: number } = {}) {
-  const directory = await openFolder()
+  const directory = await createScratchDirectory()
   const worker = pathToFileURL(await directory.write('odd-worker.mjs', Buffer.from(FAKE_WORKER)))
   const hasher = new PackageHasher({ worker, ...options })
   return {
@@ -48,7 +48,7 @@ function threadOf({ reason = '' }: { reason?: string }): string {
 
 describe('PackageHasher', () => {
   it('computes the same hashes as hashPackageZip, and a bad zip does not affect other jobs', async () => {
-    await using directory = await openFolder()
+    await using directory = await createScratchDirectory()
     await using hasher = new PackageHasher()
     const good = await directory.write(
       'good.zip',
@@ -107,7 +107,7 @@ describe('PackageHasher', () => {
   })
 
   it('does not keep the process alive with its worker thread', async () => {
-    await using directory = await openFolder()
+    await using directory = await createScratchDirectory()
     const zip = await directory.write('good.zip', await makeZip([['file', 'content']]))
     const script = `
       import { PackageHasher } from ${JSON.stringify(new URL('src/terraform/verify/h1-worker.ts', root).href)}
@@ -122,7 +122,7 @@ describe('PackageHasher', () => {
   })
 
   it('finds its worker in a build of plain JavaScript', async () => {
-    await using directory = await openFolder()
+    await using directory = await createScratchDirectory()
     const zip = await directory.write('good.zip', await makeZip([['file', 'content']]))
     await symlink(fileURLToPath(new URL('node_modules', root)), join(directory.path, 'node_modules'))
     for (const name of [
@@ -161,7 +161,7 @@ async function readThreadNiceValues(): Promise<number[]> {
 }
 
 it.runIf(process.platform === 'linux')('only the hashing thread runs with a lowered CPU priority', async () => {
-  await using directory = await openFolder()
+  await using directory = await createScratchDirectory()
   await using hasher = new PackageHasher()
   const path = await directory.write('good.zip', await makeZip([['file', 'content']]))
   const before = await readThreadNiceValues()

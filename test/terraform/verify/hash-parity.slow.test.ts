@@ -2,25 +2,30 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { PackageHasher } from '../../../src/terraform/verify/h1-worker.ts'
-import { CURRENT_PLATFORM, createWorkspace, terraformAvailable, type Workspace } from '../../fixtures/terraform-cli.ts'
-import { makeManyFiles, makeOddZips, ODD_TYPE, type OddZip } from './odd-zips.ts'
-import { hasVectors, readVector } from './vectors.ts'
-import { type Folder, openFolder } from './zip-fixture.ts'
+import {
+  CURRENT_PLATFORM,
+  createWorkspace,
+  type TerraformWorkspace,
+  terraformAvailable,
+} from '../../fixtures/terraform-cli.ts'
+import { makeUnusualZips, makeZipWithManyFiles, UNUSUAL_ZIP_PROVIDER_TYPE, type UnusualZipCase } from './odd-zips.ts'
+import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
+import { createScratchDirectory, type ScratchDirectory } from './zip-fixture.ts'
 
 const HOST = 'registry.example.test'
 const REAL = ['nodir', 'withdir', 'emptydir', 'order']
 
-interface PackedProvider extends OddZip {
+interface PackedProvider extends UnusualZipCase {
   /** The type of the provider that it is a package of. */
   readonly type: string
 }
 
-const odd = (await makeOddZips()).map((zip): PackedProvider => ({ ...zip, type: ODD_TYPE }))
-const real = (hasVectors ? REAL : []).map((type): PackedProvider => {
+const odd = (await makeUnusualZips()).map((zip): PackedProvider => ({ ...zip, type: UNUSUAL_ZIP_PROVIDER_TYPE }))
+const real = (hasTestVectors ? REAL : []).map((type): PackedProvider => {
   const path = `archives/provider-zip/terraform-provider-${type}_1.0.0_linux_amd64.zip`
-  return { name: `the contents of ${path}`, type, bytes: readVector(path), client: 'unpacks' }
+  return { name: `the contents of ${path}`, type, bytes: readTestVectorBytes(path), client: 'unpacks' }
 })
-const many: PackedProvider = { ...makeManyFiles(), type: ODD_TYPE }
+const many: PackedProvider = { ...makeZipWithManyFiles(), type: UNUSUAL_ZIP_PROVIDER_TYPE }
 const quick = [...odd, ...real]
 // The client needs almost a minute for `many`, so it runs only in `npm run test:large`.
 const cases = process.env.HEAVY === undefined ? quick : [...quick, many]
@@ -29,19 +34,19 @@ function sourceOf(each: PackedProvider): string {
   return `${HOST}/case-${cases.indexOf(each)}/${each.type}`
 }
 
-function titleOf({ client, name, noHash }: OddZip): string {
+function titleOf({ client, name, noHash }: UnusualZipCase): string {
   if (client === 'refuses') return `terraform rejects a zip with ${name}`
   return `a zip with ${name} ${noHash === undefined ? 'gets the same h1 hash as in terraform' : 'gets no h1 hash, with a reason'}`
 }
 
 describe.skipIf(terraformAvailable() === undefined)('h1 hashes compared with the real terraform', () => {
   const hasher = new PackageHasher()
-  let directory: Folder
+  let directory: ScratchDirectory
   let initOutput: string
   let lock: string
 
   /** A workspace that installs these providers from the zips in the directory. */
-  function workspaceFor(providers: readonly PackedProvider[]): Promise<Workspace> {
+  function workspaceFor(providers: readonly PackedProvider[]): Promise<TerraformWorkspace> {
     return createWorkspace({
       providers: Object.fromEntries(providers.map((each, i) => [`provider-${i}`, { source: sourceOf(each) }])),
       cliConfig: `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(directory.path)}\n  }\n}\n`,
@@ -53,7 +58,7 @@ describe.skipIf(terraformAvailable() === undefined)('h1 hashes compared with the
   }
 
   beforeAll(async () => {
-    directory = await openFolder()
+    directory = await createScratchDirectory()
     for (const each of cases) {
       await mkdir(dirname(pathOf(each)), { recursive: true })
       await writeFile(pathOf(each), each.bytes)

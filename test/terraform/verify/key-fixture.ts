@@ -2,40 +2,40 @@ import * as openpgp from 'openpgp'
 import type { SigningKey } from '../../../src/terraform/protocol/release-claim.ts'
 
 /** In whole seconds, which is OpenPGP's precision. All generated keys and signatures are dated relative to it. */
-export const now = new Date('2026-11-30T12:00:00Z')
+export const FIXED_NOW = new Date('2026-11-30T12:00:00Z')
 const DAY_MS = 86_400_000
 
 /** `days` is negative for the past. */
-export function day(days: number): Date {
-  return new Date(now.getTime() + days * DAY_MS)
+export function daysFromFixedNow(days: number): Date {
+  return new Date(FIXED_NOW.getTime() + days * DAY_MS)
 }
 
-export interface MadeKey {
+export interface TestPgpKeyPair {
   readonly privateKey: openpgp.PrivateKey
   readonly publicKey: openpgp.PublicKey
   readonly revocationCertificate: string
 }
 
 /** By default, an Ed25519 key that was created 1000 days ago and never expires. */
-export async function makeKey(options: Partial<openpgp.KeyOptions> = {}): Promise<MadeKey> {
+export async function generatePgpKey(options: Partial<openpgp.KeyOptions> = {}): Promise<TestPgpKeyPair> {
   return openpgp.generateKey({
     type: 'ecc',
     curve: 'ed25519Legacy',
     userIDs: { name: 'Acme', email: 'providers@acme.example' },
-    date: day(-1000),
+    date: daysFromFixedNow(-1000),
     ...options,
     format: 'object',
   })
 }
 
 /** The key as download metadata lists it. */
-export function listed(key: openpgp.Key | string): SigningKey {
+export function toSigningKeyEntry(key: openpgp.Key | string): SigningKey {
   const asciiArmor = typeof key === 'string' ? key : key.armor()
   return { asciiArmor, document: { ascii_armor: asciiArmor } }
 }
 
 /** A binary detached signature made at `date` by the first signing key of `privateKey`. */
-export async function sign(
+export async function signDetached(
   data: Uint8Array,
   privateKey: openpgp.PrivateKey,
   date: Date,
@@ -45,7 +45,7 @@ export async function sign(
   return openpgp.sign({ message, signingKeys: privateKey, detached: true, date, config, format: 'binary' })
 }
 
-export interface ForgeOptions {
+export interface UncheckedSignOptions {
   readonly date: Date
   readonly hash?: openpgp.enums.hash
   /** The signature's own life time. */
@@ -53,10 +53,10 @@ export interface ForgeOptions {
 }
 
 /** Signs with the primary key, without the library's checks of key validity and algorithms. */
-export async function forge(
+export async function signWithoutChecks(
   data: Uint8Array,
   privateKey: openpgp.PrivateKey,
-  { date, hash = openpgp.enums.hash.sha256, lifeSeconds }: ForgeOptions,
+  { date, hash = openpgp.enums.hash.sha256, lifeSeconds }: UncheckedSignOptions,
 ): Promise<Uint8Array> {
   const { keyPacket } = privateKey
   if (!(keyPacket instanceof openpgp.SecretKeyPacket)) throw new Error('expected a private key')

@@ -1,9 +1,9 @@
 import { crc32 } from 'node:zlib'
-import { storedZip } from './stored-zip.ts'
-import { makeZip, patch } from './zip-fixture.ts'
+import { makeUncompressedZip } from './stored-zip.ts'
+import { makeZip, replaceAllBytes } from './zip-fixture.ts'
 
 /** An unusual provider package, with the executable that a client looks for. */
-export interface OddZip {
+export interface UnusualZipCase {
   /** What is odd about it. */
   readonly name: string
   readonly bytes: Buffer
@@ -15,7 +15,7 @@ export interface OddZip {
   readonly unsafe?: string
 }
 
-export const ODD_TYPE = 'odd'
+export const UNUSUAL_ZIP_PROVIDER_TYPE = 'odd'
 
 const PROGRAM = ['terraform-provider-odd_v1.0.0', '#!/bin/sh\nexit 1\n'] as const
 const CENTRAL_HEADER = Buffer.from('PK\x01\x02')
@@ -25,7 +25,7 @@ const END_BYTES = 22
 const TEXT = 'compressible '.repeat(1000)
 
 /** Packages that both clients and the mirror accept. */
-async function harmlessZips(): Promise<OddZip[]> {
+async function harmlessZips(): Promise<UnusualZipCase[]> {
   const file = await makeZip([PROGRAM, ['file', 'content']], { compress: false })
   const withDirectories = [PROGRAM, ['a/', ''], ['a/b', '1'], ['empty/', '']] as const
   const zips: [string, Buffer][] = [
@@ -35,36 +35,36 @@ async function harmlessZips(): Promise<OddZip[]> {
     ['data descriptors', await makeZip([PROGRAM], { streamed: true })],
     ['names that differ in case only', await makeZip([PROGRAM, ['file', '1'], ['FILE', '2']])],
     ['a name in UTF-8', await makeZip([PROGRAM, ['é/ü.txt', '1']])],
-    ['a name in Latin-1', patch(file, Buffer.from('file'), Buffer.from('fil\xe9', 'latin1'))],
+    ['a name in Latin-1', replaceAllBytes(file, Buffer.from('file'), Buffer.from('fil\xe9', 'latin1'))],
     ['thirty megabytes of zeros', await makeZip([PROGRAM, ['zeros', '\0'.repeat(30_000_000)]])],
   ]
   return zips.map(([name, bytes]) => ({ name, bytes, client: 'unpacks' }))
 }
 
 /** Contents that contradict the zip's headers. Every client detects that, so they are harmless. */
-async function contradictoryZips(): Promise<OddZip[]> {
+async function contradictoryZips(): Promise<UnusualZipCase[]> {
   const file = await makeZip([PROGRAM, ['file', 'content']], { compress: false })
   const large = await makeZip([PROGRAM, ['file', TEXT]])
   const zips: [string, Buffer, string][] = [
-    ['a wrong CRC-32', patch(file, uint32(crc32('content')), Buffer.alloc(4, 1)), 'CRC-32'],
-    ['changed contents', patch(file, Buffer.from('content'), Buffer.from('cOntent')), 'CRC-32'],
-    ['more data than declared', patch(large, uint32(TEXT.length), uint32(100)), 'more contents'],
-    ['less data than declared', patch(large, uint32(TEXT.length), uint32(20_000)), 'less contents'],
+    ['a wrong CRC-32', replaceAllBytes(file, uint32(crc32('content')), Buffer.alloc(4, 1)), 'CRC-32'],
+    ['changed contents', replaceAllBytes(file, Buffer.from('content'), Buffer.from('cOntent')), 'CRC-32'],
+    ['more data than declared', replaceAllBytes(large, uint32(TEXT.length), uint32(100)), 'more contents'],
+    ['less data than declared', replaceAllBytes(large, uint32(TEXT.length), uint32(20_000)), 'less contents'],
     ['an unknown compression', withField(file, { at: 10, value: 12 }), 'method 12'],
   ]
   return zips.map(([name, bytes, noHash]) => ({ name, bytes, client: 'refuses', noHash }))
 }
 
 /** Entry names and types that can mislead an unpacker. */
-async function dangerousZips(): Promise<OddZip[]> {
+async function dangerousZips(): Promise<UnusualZipCase[]> {
   const file = await makeZip([PROGRAM, ['file', 'content']], { compress: false })
-  const named = (name: string) => patch(file, Buffer.from('file'), Buffer.from(name))
+  const named = (name: string) => replaceAllBytes(file, Buffer.from('file'), Buffer.from(name))
   const twice = await makeZip([PROGRAM, ['file', '1'], ['file', '2']])
   const link = await makeZip([PROGRAM, ['link', '/etc/passwd']], { compress: false, mode: 0o120777 })
   const flagged = withField(await makeZip([PROGRAM]), { at: 8, value: 1 })
   const stored = await makeZip([[PROGRAM[0], TEXT]], { compress: false })
   const programs = Array.from({ length: 5 }, (_, i) => [`terraform-provider-odd_${i}`, TEXT] as const)
-  const gigabytes = withSizes(await makeZip(programs), 0xfffffff0)
+  const gigabytes = withDeclaredEntrySizes(await makeZip(programs), 0xfffffff0)
   const unpacked = { client: 'unpacks' } as const
   const rejected = { client: 'refuses' } as const
   return [
@@ -100,7 +100,7 @@ async function dangerousZips(): Promise<OddZip[]> {
 }
 
 /** Files that are not zips, or have extra data. */
-async function brokenZips(): Promise<OddZip[]> {
+async function brokenZips(): Promise<UnusualZipCase[]> {
   const plain = await makeZip([PROGRAM])
   const unreadable = { noHash: '', unsafe: 'not a readable zip' }
   const page = Buffer.from('<html>'.repeat(100))
@@ -116,27 +116,31 @@ async function brokenZips(): Promise<OddZip[]> {
 }
 
 /** Excludes the large zips. */
-export async function makeOddZips(): Promise<OddZip[]> {
+export async function makeUnusualZips(): Promise<UnusualZipCase[]> {
   const groups = [harmlessZips(), contradictoryZips(), dangerousZips(), brokenZips()]
   return (await Promise.all(groups)).flat()
 }
 
 /** A valid zip with 70,000 small files. */
-export function makeManyFiles(): OddZip {
-  return { name: '70,000 entries', bytes: storedZip([PROGRAM, ...smallFiles(70_000)]), client: 'unpacks' }
+export function makeZipWithManyFiles(): UnusualZipCase {
+  return {
+    name: '70,000 entries',
+    bytes: makeUncompressedZip([PROGRAM, ...makeSmallZipEntries(70_000)]),
+    client: 'unpacks',
+  }
 }
 
 /** Has 65,537 entries, but declares one. Terraform 1.11.4 unpacks them all. */
-export function makeHiddenEntries(): Buffer {
-  return storedZip([PROGRAM, ...smallFiles(65_536)], 1)
+export function makeZipWithHiddenEntries(): Buffer {
+  return makeUncompressedZip([PROGRAM, ...makeSmallZipEntries(65_536)], 1)
 }
 
-export function smallFiles(count: number): (readonly [name: string, content: string])[] {
+export function makeSmallZipEntries(count: number): (readonly [name: string, content: string])[] {
   return Array.from({ length: count }, (_, i) => [`schemas/${i}.json`, `{"${i}":0}`])
 }
 
 /** Sets the uncompressed size that every entry declares. */
-export function withSizes(zip: Buffer, size: number): Buffer {
+export function withDeclaredEntrySizes(zip: Buffer, size: number): Buffer {
   const copy = Buffer.from(zip)
   for (let at = copy.indexOf(CENTRAL_HEADER); at >= 0; at = copy.indexOf(CENTRAL_HEADER, at + 1)) {
     copy.writeUInt32LE(size, at + 24)

@@ -3,9 +3,9 @@ import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { hashPackageZip, type PackageHashes } from '../../../src/terraform/verify/package-h1.ts'
-import { hasVectors, readVector, vector } from './vectors.ts'
-import { makeZip, openFolder, patch } from './zip-fixture.ts'
+import { type H1HashResult, hashPackageZip } from '../../../src/terraform/verify/package-h1.ts'
+import { hasTestVectors, readTestVectorBytes, testVectorUrl } from './vectors.ts'
+import { createScratchDirectory, makeZip, replaceAllBytes } from './zip-fixture.ts'
 
 type Entry = readonly [name: string, content: string]
 
@@ -34,8 +34,8 @@ function h1(list: readonly Entry[]): string {
     .digest('base64')}`
 }
 
-async function hash(zip: Buffer, limits?: Parameters<typeof hashPackageZip>[1]): Promise<PackageHashes> {
-  await using directory = await openFolder()
+async function hash(zip: Buffer, limits?: Parameters<typeof hashPackageZip>[1]): Promise<H1HashResult> {
+  await using directory = await createScratchDirectory()
   return await hashPackageZip(await directory.write('package.zip', zip), limits)
 }
 
@@ -94,22 +94,30 @@ describe('hashPackageZip', () => {
   })
 
   it('hashes the raw bytes of entry names, without decoding them', async () => {
-    const zip = patch(await makeZip([['aXb.txt', '1']]), Buffer.from('aXb'), Buffer.from('a\\b'))
+    const zip = replaceAllBytes(await makeZip([['aXb.txt', '1']]), Buffer.from('aXb'), Buffer.from('a\\b'))
     expect(await hash(zip)).toEqual({ hashes: [h1([['a\\b.txt', '1']])] })
-    const latin1 = patch(await makeZip([['aXb.txt', '1']]), Buffer.from('aXb'), Buffer.from([0x61, 0xe9, 0x62]))
+    const latin1 = replaceAllBytes(
+      await makeZip([['aXb.txt', '1']]),
+      Buffer.from('aXb'),
+      Buffer.from([0x61, 0xe9, 0x62]),
+    )
     const line = Buffer.from(`${sha256('1')}  a\u00e9b.txt\n`, 'latin1')
     expect(await hash(latin1)).toEqual({ hashes: [`h1:${createHash('sha256').update(line).digest('base64')}`] })
   })
 
   it.each([
     ['duplicate names', twice, 'duplicate'],
-    ['a wrong CRC-32', patch(one, crc, Buffer.alloc(4, 1)), 'CRC-32'],
-    ['changed contents', patch(stored, Buffer.from('content'), Buffer.from('cOntent')), 'CRC-32'],
-    ['more contents than stated', patch(large, size(text.length), size(100)), 'more contents'],
-    ['less contents than stated', patch(large, size(text.length), size(text.length + 1)), 'less contents'],
+    ['a wrong CRC-32', replaceAllBytes(one, crc, Buffer.alloc(4, 1)), 'CRC-32'],
+    ['changed contents', replaceAllBytes(stored, Buffer.from('content'), Buffer.from('cOntent')), 'CRC-32'],
+    ['more contents than stated', replaceAllBytes(large, size(text.length), size(100)), 'more contents'],
+    ['less contents than stated', replaceAllBytes(large, size(text.length), size(text.length + 1)), 'less contents'],
     ['another compression method', field(one, { at: 10, value: 12 }), 'method 12'],
-    ['a newline in a name', patch(one, Buffer.from('file'), Buffer.from('fi\ne')), 'newline'],
-    ['a directory with contents', patch(stored, Buffer.from('file'), Buffer.from('fil/')), 'directory with contents'],
+    ['a newline in a name', replaceAllBytes(one, Buffer.from('file'), Buffer.from('fi\ne')), 'newline'],
+    [
+      'a directory with contents',
+      replaceAllBytes(stored, Buffer.from('file'), Buffer.from('fil/')),
+      'directory with contents',
+    ],
     ['an encrypted entry', field(one, { at: 8, value: 1 }), 'encrypted'],
     ['a truncated file', one.subarray(0, one.length - 10), 'truncated'],
     ['a zip with bytes missing in the middle', Buffer.concat([large.subarray(0, 40), large.subarray(60)]), ''],
@@ -149,9 +157,9 @@ const goldenSchema = z.object({
   directories: z.array(z.object({ dir: z.string(), h1: z.string() })),
 })
 
-describe.skipIf(!hasVectors)('golden h1 values', () => {
-  const golden = hasVectors
-    ? goldenSchema.parse(JSON.parse(readVector('golden/h1-vectors.json').toString()))
+describe.skipIf(!hasTestVectors)('golden h1 values', () => {
+  const golden = hasTestVectors
+    ? goldenSchema.parse(JSON.parse(readTestVectorBytes('golden/h1-vectors.json').toString()))
     : undefined
   const zips = [
     ...(golden?.zips_computed_here ?? []).map((zip) => [zip.file, zip.h1_every_entry, zip.h1_files_only] as const),
@@ -170,7 +178,7 @@ describe.skipIf(!hasVectors)('golden h1 values', () => {
   })
 
   it.each(zips)('the h1 hashes of %s equal the golden values', async (file, everyEntry, filesOnly) => {
-    const outcome = await hashPackageZip(fileURLToPath(vector(file)))
+    const outcome = await hashPackageZip(fileURLToPath(testVectorUrl(file)))
     expect(outcome).toEqual({ hashes: [...new Set([everyEntry, filesOnly])] })
   })
 
@@ -178,7 +186,7 @@ describe.skipIf(!hasVectors)('golden h1 values', () => {
     'a zip of the directory %s has its golden h1 hash',
     async (dir, expected) => {
       const name = dir.includes('null') ? 'terraform-provider-null' : 'terraform-provider-template_v2.1.0_x4'
-      const content = readVector(`${dir}/${name}`).toString()
+      const content = readTestVectorBytes(`${dir}/${name}`).toString()
       expect(await hash(await makeZip([[name, content]]))).toEqual({ hashes: [expected] })
     },
   )

@@ -1,13 +1,13 @@
 import { generateKey } from 'openpgp'
 import { describe, expect, test } from 'vitest'
-import { PROGRAMS, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
-import { readProgramKeys } from '../../../src/terraform/verify/program-keys.ts'
+import { MIRRORED_PROGRAMS, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
+import { readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
 import { readSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
-import { hasVectors, readVector } from './vectors.ts'
-import { openFolder } from './zip-fixture.ts'
+import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
+import { createScratchDirectory } from './zip-fixture.ts'
 
-const builtIn = (name: ProgramName) => readProgramKeys(PROGRAMS[name], undefined, '')
+const builtIn = (name: ProgramName) => readProgramSigningKeys(MIRRORED_PROGRAMS[name], undefined, '')
 const RULES = { now: new Date('2027-01-01'), expiredKeys: 'accept' } as const
 
 describe('the built-in keys', () => {
@@ -26,7 +26,7 @@ describe('the built-in keys', () => {
     },
   )
 
-  test.runIf(hasVectors).each([
+  test.runIf(hasTestVectors).each([
     ['1.6.6', '.sig', true],
     ['1.3.7', '.sig', true],
     ['0.13.1', '.72D7468F.sig', true],
@@ -36,7 +36,12 @@ describe('the built-in keys', () => {
     async (version, suffix, isValid) => {
       const path = `signatures/terraform_${version}/terraform_${version}_SHA256SUMS`
       const verify = async (name: ProgramName) =>
-        await verifySignature(readVector(path), readVector(path + suffix), [await builtIn(name)], RULES)
+        await verifySignature(
+          readTestVectorBytes(path),
+          readTestVectorBytes(path + suffix),
+          [await builtIn(name)],
+          RULES,
+        )
       if (isValid) expect(await verify('terraform')).toMatchObject({ keyId: '34365D9472D7468F' })
       await expect(verify(isValid ? 'tofu' : 'terraform')).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
     },
@@ -45,15 +50,17 @@ describe('the built-in keys', () => {
 
 describe('a key file for a program', () => {
   test('only the public keys of a key file are used, because the mirror publishes them', async () => {
-    await using directory = await openFolder()
+    await using directory = await createScratchDirectory()
     const { publicKey, privateKey } = await generateKey({ userIDs: { name: 'Acme' } })
     const both = await directory.write('both.asc', Buffer.from(`a note\n${publicKey}${privateKey}`))
-    expect((await readProgramKeys(PROGRAMS.tofu, both, 'keys')).asciiArmor).toBe(publicKey)
+    expect((await readProgramSigningKeys(MIRRORED_PROGRAMS.tofu, both, 'keys')).asciiArmor).toBe(publicKey)
   })
 
   test('an empty key file is rejected instead of falling back to the built-in key', async () => {
-    await using directory = await openFolder()
+    await using directory = await createScratchDirectory()
     const empty = await directory.write('empty.asc', Buffer.alloc(0))
-    await expect(readProgramKeys(PROGRAMS.tofu, empty, 'keys')).rejects.toThrow(/^keys: .*gpg --export --armor/)
+    await expect(readProgramSigningKeys(MIRRORED_PROGRAMS.tofu, empty, 'keys')).rejects.toThrow(
+      /^keys: .*gpg --export --armor/,
+    )
   })
 })

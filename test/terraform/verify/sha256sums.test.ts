@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { parseSha256Sums } from '../../../src/terraform/verify/sha256sums.ts'
-import { cpuMs } from '../protocol/only-mirror-errors.ts'
-import { hasVectors, readVector } from './vectors.ts'
+import { measureCpuMs } from '../protocol/only-mirror-errors.ts'
+import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
 
 const A = 'a'.repeat(64)
 const B = 'b'.repeat(64)
@@ -103,11 +103,11 @@ describe('parseSha256Sums', () => {
     let count = 0
     const text = unit.repeat(Math.ceil(1_000_000 / unit.length)).replace(/%/g, () => String(count++))
     const bytes = Buffer.from(`${A}  first\n${A}  ${text}`)
-    expect(cpuMs(() => expect(parseSha256Sums(bytes).find('first')).toBe(A))).toBeLessThan(2000)
+    expect(measureCpuMs(() => expect(parseSha256Sums(bytes).find('first')).toBe(A))).toBeLessThan(2000)
   })
 
   it
-    .skipIf(!hasVectors)
+    .skipIf(!hasTestVectors)
     .each([
       'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS',
       'realistic/terraform_0.14.0-alpha20200923_SHA256SUMS',
@@ -115,7 +115,7 @@ describe('parseSha256Sums', () => {
       'sample_0.1.0/sample_0.1.0_SHA256SUMS',
       'tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS',
     ])('reads every line of the real file %s', (path) => {
-    const bytes = readVector(`signatures/${path}`)
+    const bytes = readTestVectorBytes(`signatures/${path}`)
     const lines = bytes.toString().split('\n').filter(Boolean)
     const { entries } = parseSha256Sums(bytes)
     expect(entries.size).toBeGreaterThan(0)

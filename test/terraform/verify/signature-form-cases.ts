@@ -1,8 +1,15 @@
 import { readdirSync } from 'node:fs'
 import * as openpgp from 'openpgp'
-import { sign } from './key-fixture.ts'
-import { changing, day, entry, honest, made, type SignatureCase } from './signature-case.ts'
-import { hasVectors, readVector, vector } from './vectors.ts'
+import { signDetached } from './key-fixture.ts'
+import {
+  createCustomSigner,
+  createTamperingSigner,
+  createValidSigner,
+  daysFromTestStart,
+  generateBackdatedKey,
+  type SignatureCase,
+} from './signature-case.ts'
+import { hasTestVectors, readTestVectorBytes, testVectorUrl } from './vectors.ts'
 
 const TRAILING = 'trailing data is unsigned, and no tool writes any'
 const acceptedOnlyByMirror = {
@@ -11,11 +18,13 @@ const acceptedOnlyByMirror = {
 } as const
 
 /** Several keys and several signatures. */
-export async function severalCases(): Promise<SignatureCase[]> {
-  const acme = await made()
-  const good = honest(acme)
-  const stranger = honest(await made())
-  const wrong = entry(acme.publicKey.armor(), () => sign(Buffer.from('other'), acme.privateKey, day(-100)))
+export async function multipleSignerCases(): Promise<SignatureCase[]> {
+  const acme = await generateBackdatedKey()
+  const good = createValidSigner(acme)
+  const stranger = createValidSigner(await generateBackdatedKey())
+  const wrong = createCustomSigner(acme.publicKey.armor(), () =>
+    signDetached(Buffer.from('other'), acme.privateKey, daysFromTestStart(-100)),
+  )
   return [
     { name: 'two keys of which the second signed', signers: [good], listed: [stranger, good], client: 'accepts' },
     { name: 'a key that did not sign', signers: [good], listed: [stranger], client: 'refuses' },
@@ -44,21 +53,25 @@ export async function severalCases(): Promise<SignatureCase[]> {
   ]
 }
 
-export async function signatureFormCases(): Promise<SignatureCase[]> {
-  const acme = await made()
+export async function signatureFormatCases(): Promise<SignatureCase[]> {
+  const acme = await generateBackdatedKey()
   const withTrailing = (what: string, bytes: (signature: Buffer) => Uint8Array): SignatureCase => ({
     name: `a signature with ${what} after it`,
-    signers: [changing(acme, (signature) => Buffer.concat([signature, bytes(signature)]))],
+    signers: [createTamperingSigner(acme, (signature) => Buffer.concat([signature, bytes(signature)]))],
     client: 'accepts',
     weDifferBecause: TRAILING,
   })
   const armor = async (binarySignature: Buffer): Promise<Buffer> =>
     Buffer.from((await openpgp.readSignature({ binarySignature })).armor())
-  const newlineFirst = changing(acme, (signature) => Buffer.concat([Buffer.from('\n'), signature]))
+  const newlineFirst = createTamperingSigner(acme, (signature) => Buffer.concat([Buffer.from('\n'), signature]))
   return [
-    { name: 'an armored signature file', signers: [changing(acme, armor)], client: 'refuses' },
-    { name: 'an empty signature', signers: [changing(acme, () => Buffer.alloc(0))], client: 'refuses' },
-    { name: 'a truncated signature', signers: [changing(acme, (bytes) => bytes.subarray(0, -9))], client: 'refuses' },
+    { name: 'an armored signature file', signers: [createTamperingSigner(acme, armor)], client: 'refuses' },
+    { name: 'an empty signature', signers: [createTamperingSigner(acme, () => Buffer.alloc(0))], client: 'refuses' },
+    {
+      name: 'a truncated signature',
+      signers: [createTamperingSigner(acme, (bytes) => bytes.subarray(0, -9))],
+      client: 'refuses',
+    },
     { name: 'a signature with a newline before it', signers: [newlineFirst], client: 'refuses' },
     withTrailing('a newline', () => Buffer.from('\n')),
     withTrailing('a zero byte', () => Buffer.alloc(1)),
@@ -66,11 +79,11 @@ export async function signatureFormCases(): Promise<SignatureCase[]> {
   ]
 }
 
-export async function keyFormCases(): Promise<SignatureCase[]> {
-  const acme = await made()
-  const good = honest(acme)
+export async function keyFormatCases(): Promise<SignatureCase[]> {
+  const acme = await generateBackdatedKey()
+  const good = createValidSigner(acme)
   const armor = acme.publicKey.armor()
-  const otherArmor = (await made()).publicKey.armor()
+  const otherArmor = (await generateBackdatedKey()).publicKey.armor()
   const listing = (asciiArmor: string) => ({ signers: [good], listed: [{ ...good, asciiArmor }] })
   const accepted = { client: 'accepts' } as const
   const unreadable = { client: 'refuses', code: 'KEY_UNREADABLE' } as const
@@ -117,15 +130,15 @@ export async function keyFormCases(): Promise<SignatureCase[]> {
 
 /** Lists each real public key before the signing key. A client tries the second only if it can read the first. */
 export async function realKeyCases(): Promise<SignatureCase[]> {
-  if (!hasVectors) return []
-  const good = honest(await made())
+  if (!hasTestVectors) return []
+  const good = createValidSigner(await generateBackdatedKey())
   const files = ['opentofu-registry/keys/', 'signatures/keys/'].flatMap((directory) =>
-    readdirSync(vector(directory), { recursive: true, encoding: 'utf8' }).map((name) => `${directory}${name}`),
+    readdirSync(testVectorUrl(directory), { recursive: true, encoding: 'utf8' }).map((name) => `${directory}${name}`),
   )
   return files
     .filter((file) => file.endsWith('.asc'))
     .map((file): SignatureCase => {
-      const bytes = readVector(file)
+      const bytes = readTestVectorBytes(file)
       const isArmored = bytes.includes('-----BEGIN PGP')
       const listed = [{ ...good, asciiArmor: bytes.toString(isArmored ? 'utf8' : 'latin1') }, good]
       const expected = isArmored ? ({ client: 'accepts' } as const) : acceptedOnlyByMirror

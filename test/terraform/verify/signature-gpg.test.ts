@@ -1,21 +1,24 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
-import { type Gpg, hasGpg, openGpg } from './gpg-fixture.ts'
-import { listed, now } from './key-fixture.ts'
+import { createTempGpgKeyring, hasGpg, type TempGpgKeyring } from './gpg-fixture.ts'
+import { FIXED_NOW, toSigningKeyEntry } from './key-fixture.ts'
 
 const sums = Buffer.from(`${'a'.repeat(64)}  terraform-provider-acme_1.0.0_linux_amd64.zip\n`)
 
 describe.skipIf(!hasGpg)('signatures of GnuPG', () => {
-  let gpg: Gpg
+  let gpg: TempGpgKeyring
 
   beforeAll(async () => {
-    gpg = await openGpg()
+    gpg = await createTempGpgKeyring()
   })
 
   afterAll(() => gpg[Symbol.asyncDispose]())
 
   function verify(user: string, signature: Buffer) {
-    return verifySignature(sums, signature, [listed(gpg.exportKey(user))], { now, expiredKeys: 'accept' })
+    return verifySignature(sums, signature, [toSigningKeyEntry(gpg.exportKey(user))], {
+      now: FIXED_NOW,
+      expiredKeys: 'accept',
+    })
   }
 
   it.each(['ed25519', 'nistp256', 'secp256k1', 'brainpoolP256r1', 'rsa3072', 'dsa2048'])(

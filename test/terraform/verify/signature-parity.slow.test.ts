@@ -1,21 +1,26 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
-import { CURRENT_PLATFORM, createWorkspace, hostConfig, terraformAvailable } from '../../fixtures/terraform-cli.ts'
-import { hasGpg, openGpg } from './gpg-fixture.ts'
+import { CURRENT_PLATFORM, createWorkspace, formatHostBlock, terraformAvailable } from '../../fixtures/terraform-cli.ts'
+import { createTempGpgKeyring, hasGpg } from './gpg-fixture.ts'
 import type { SignatureCase } from './signature-case.ts'
-import { keyFormCases, realKeyCases, severalCases, signatureFormCases } from './signature-form-cases.ts'
-import { algorithmCases, gpgCases, revocationCases, timeCases } from './signature-key-cases.ts'
+import { keyFormatCases, multipleSignerCases, realKeyCases, signatureFormatCases } from './signature-form-cases.ts'
+import {
+  gpgSignatureCases,
+  keyRevocationCases,
+  keyValidityPeriodCases,
+  signatureAlgorithmCases,
+} from './signature-key-cases.ts'
 
 const HOST = 'registry.example.test'
-const gpg = hasGpg ? await openGpg() : undefined
+const gpg = hasGpg ? await createTempGpgKeyring() : undefined
 const groups: [string, SignatureCase[]][] = [
-  ['algorithms', [...(await algorithmCases()), ...(gpg === undefined ? [] : gpgCases(gpg))]],
-  ['revocations', await revocationCases()],
-  ['times and sub-keys', await timeCases()],
-  ['several keys and signatures', await severalCases()],
-  ['signature formats', await signatureFormCases()],
-  ['key formats', await keyFormCases()],
+  ['algorithms', [...(await signatureAlgorithmCases()), ...(gpg === undefined ? [] : gpgSignatureCases(gpg))]],
+  ['revocations', await keyRevocationCases()],
+  ['times and sub-keys', await keyValidityPeriodCases()],
+  ['several keys and signatures', await multipleSignerCases()],
+  ['signature formats', await signatureFormatCases()],
+  ['key formats', await keyFormatCases()],
   ['real keys', await realKeyCases()],
 ]
 const cases = groups.flatMap(([, each]) => each)
@@ -53,7 +58,7 @@ describe.skipIf(terraformAvailable() === undefined)('signature verification comp
       providers: Object.fromEntries(
         cases.map((each) => [providerOf(each), { source: `${HOST}/acme/${providerOf(each)}` }]),
       ),
-      cliConfig: hostConfig(HOST, origin.services()),
+      cliConfig: formatHostBlock(HOST, origin.services()),
       caPem: origin.caPem,
     })
     output = (await terraform.run(['init'])).output

@@ -2,8 +2,8 @@ import { readdirSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
 import { readSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
-import { listed, now } from './key-fixture.ts'
-import { hasVectors, readVector, vector } from './vectors.ts'
+import { FIXED_NOW, toSigningKeyEntry } from './key-fixture.ts'
+import { hasTestVectors, readTestVectorBytes, testVectorUrl } from './vectors.ts'
 
 const OLD_AND_NEW_72D7468F = [
   'hashicorp-72D7468F-releaseauth.asc',
@@ -46,7 +46,7 @@ const BY_EXPIRED_SUBKEY = [
 
 function signedFile(signature: string): Buffer {
   const path = signature.startsWith('realistic/') ? 'realistic/placeholder.txt' : withoutSuffix(signature)
-  return readVector(`signatures/${path}`)
+  return readTestVectorBytes(`signatures/${path}`)
 }
 
 function withoutSuffix(signature: string): string {
@@ -54,22 +54,22 @@ function withoutSuffix(signature: string): string {
 }
 
 function keyFile(name: string) {
-  return listed(readVector(`signatures/keys/${name}`).toString('latin1'))
+  return toSigningKeyEntry(readTestVectorBytes(`signatures/keys/${name}`).toString('latin1'))
 }
 
-describe.skipIf(!hasVectors)('real signatures', () => {
-  const keys = hasVectors ? readdirSync(vector('signatures/keys')) : []
-  const rules = { now, expiredKeys: 'accept' } as const
+describe.skipIf(!hasTestVectors)('real signatures', () => {
+  const keys = hasTestVectors ? readdirSync(testVectorUrl('signatures/keys')) : []
+  const rules = { now: FIXED_NOW, expiredKeys: 'accept' } as const
 
   it('the table of expected results covers every signature file in the test vectors', () => {
-    const files = readdirSync(vector('signatures/'), { recursive: true, encoding: 'utf8' })
+    const files = readdirSync(testVectorUrl('signatures/'), { recursive: true, encoding: 'utf8' })
     expect(files.filter((file) => file.endsWith('.sig')).sort()).toEqual(Object.keys(GOOD).sort())
   })
 
   it.each(Object.entries(GOOD))(
     'the real signature %s is accepted with exactly the expected keys',
     async (signature, good) => {
-      const [data, bytes] = [signedFile(signature), readVector(`signatures/${signature}`)]
+      const [data, bytes] = [signedFile(signature), readTestVectorBytes(`signatures/${signature}`)]
       for (const name of keys) {
         const result = verifySignature(data, bytes, [keyFile(name)], rules)
         if (!good.includes(name)) {
@@ -90,7 +90,7 @@ describe.skipIf(!hasVectors)('real signatures', () => {
     'the signing key of %s, if any, is found in a list of all test keys',
     async (signature, good) => {
       const all = keys.map(keyFile)
-      const result = verifySignature(signedFile(signature), readVector(`signatures/${signature}`), all, rules)
+      const result = verifySignature(signedFile(signature), readTestVectorBytes(`signatures/${signature}`), all, rules)
       if (good.length === 0) await expect(result).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
       else await expect(result).resolves.toMatchObject({ keyExpired: BY_EXPIRED_SUBKEY.includes(signature) })
     },
@@ -98,9 +98,9 @@ describe.skipIf(!hasVectors)('real signatures', () => {
 
   it('the signer is identified by the primary key, even if a subkey signed', async () => {
     const path = 'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
-    const bytes = readVector(`signatures/${path}.72D7468F.sig`)
+    const bytes = readTestVectorBytes(`signatures/${path}.72D7468F.sig`)
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
-    expect(await verifySignature(readVector(`signatures/${path}`), bytes, [key], rules)).toEqual({
+    expect(await verifySignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], rules)).toEqual({
       keyId: '34365D9472D7468F',
       fingerprint: 'c874011f0ab405110d02105534365d9472d7468f',
       userId: 'HashiCorp Security (hashicorp.com/security) <security@hashicorp.com>',
@@ -112,22 +112,24 @@ describe.skipIf(!hasVectors)('real signatures', () => {
 
   it('a real key that expired after signing is rejected with expiredKeys: refuse', async () => {
     const path = 'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
-    const bytes = readVector(`signatures/${path}.72D7468F.sig`)
+    const bytes = readTestVectorBytes(`signatures/${path}.72D7468F.sig`)
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
-    const strict = { now, expiredKeys: 'refuse' } as const
-    await expect(verifySignature(readVector(`signatures/${path}`), bytes, [key], strict)).rejects.toMatchObject({
+    const strict = { now: FIXED_NOW, expiredKeys: 'refuse' } as const
+    await expect(
+      verifySignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], strict),
+    ).rejects.toMatchObject({
       code: 'SIGNATURE_INVALID',
       message: expect.stringMatching(/34365D9472D7468F: the key expired on 2022-04-20.*rejected here/),
     })
   })
 
   it('every real public key in the test vectors can be parsed', async () => {
-    const names = readdirSync(vector('opentofu-registry/keys/'), { recursive: true, encoding: 'utf8' })
+    const names = readdirSync(testVectorUrl('opentofu-registry/keys/'), { recursive: true, encoding: 'utf8' })
     const files = names.filter((name) => name.endsWith('.asc'))
     expect(files).toHaveLength(66)
     for (const file of files) {
       const { readable, unreadable } = await readSigningKeys([
-        listed(readVector(`opentofu-registry/keys/${file}`).toString()),
+        toSigningKeyEntry(readTestVectorBytes(`opentofu-registry/keys/${file}`).toString()),
       ])
       expect(unreadable, file).toEqual([])
       expect(readable.length, file).toBeGreaterThan(0)

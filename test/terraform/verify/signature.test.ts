@@ -2,16 +2,23 @@ import * as openpgp from 'openpgp'
 import { describe, expect, it } from 'vitest'
 import type { SigningKey } from '../../../src/terraform/protocol/release-claim.ts'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
-import { day, forge, listed, makeKey, now, sign } from './key-fixture.ts'
+import {
+  daysFromFixedNow,
+  FIXED_NOW,
+  generatePgpKey,
+  signDetached,
+  signWithoutChecks,
+  toSigningKeyEntry,
+} from './key-fixture.ts'
 
 const sums = Buffer.from(`${'a'.repeat(64)}  terraform-provider-acme_1.0.0_linux_amd64.zip\n`)
-const acme = await makeKey()
-const other = await makeKey()
-const good = await sign(sums, acme.privateKey, day(-100))
+const acme = await generatePgpKey()
+const other = await generatePgpKey()
+const good = await signDetached(sums, acme.privateKey, daysFromFixedNow(-100))
 const upstreamUrl = 'https://acme.example/SHA256SUMS.sig'
 
 function verify(signature: Uint8Array, keys: readonly SigningKey[], expiredKeys: 'accept' | 'refuse' = 'accept') {
-  return verifySignature(sums, signature, keys, { now, expiredKeys, upstreamUrl })
+  return verifySignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys, upstreamUrl })
 }
 
 function rejection(code: string, message: string | RegExp = '') {
@@ -21,19 +28,19 @@ function rejection(code: string, message: string | RegExp = '') {
 
 describe('verifySignature', () => {
   it('accepts a signature by the listed key, and returns the signer and the time', async () => {
-    expect(await verify(good, [listed(acme.publicKey)])).toEqual({
+    expect(await verify(good, [toSigningKeyEntry(acme.publicKey)])).toEqual({
       keyId: acme.publicKey.getKeyID().toHex().toUpperCase(),
       fingerprint: acme.publicKey.getFingerprint(),
       userId: 'Acme <providers@acme.example>',
-      signedAt: day(-100).toISOString(),
+      signedAt: daysFromFixedNow(-100).toISOString(),
       keyExpired: false,
       weak: false,
     })
   })
 
   it('rejects a signature over different data, and names the URL', async () => {
-    const tampered = verifySignature(Buffer.from(`${sums}\n`), good, [listed(acme.publicKey)], {
-      now,
+    const tampered = verifySignature(Buffer.from(`${sums}\n`), good, [toSigningKeyEntry(acme.publicKey)], {
+      now: FIXED_NOW,
       expiredKeys: 'accept',
       upstreamUrl,
     })
@@ -44,26 +51,28 @@ describe('verifySignature', () => {
   })
 
   it('rejects a signature by a key that is not listed', async () => {
-    await expect(verify(good, [listed(other.publicKey)])).rejects.toMatchObject(
+    await expect(verify(good, [toSigningKeyEntry(other.publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', `no readable key has id ${acme.publicKey.getKeyID().toHex().toUpperCase()}`),
     )
     await expect(verify(good, [])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
   })
 
   it('accepts a signature by the second listed key, and a valid signature after an invalid one', async () => {
-    const { keyId } = await verify(good, [listed(other.publicKey), listed(acme.publicKey)])
+    const { keyId } = await verify(good, [toSigningKeyEntry(other.publicKey), toSigningKeyEntry(acme.publicKey)])
     expect(keyId).toBe(acme.publicKey.getKeyID().toHex().toUpperCase())
-    const stranger = await sign(sums, other.privateKey, day(-100))
-    const wrong = await sign(Buffer.from('other bytes'), acme.privateKey, day(-100))
-    await verify(Buffer.concat([stranger, good]), [listed(acme.publicKey)])
-    await verify(Buffer.concat([wrong, good]), [listed(acme.publicKey)])
+    const stranger = await signDetached(sums, other.privateKey, daysFromFixedNow(-100))
+    const wrong = await signDetached(Buffer.from('other bytes'), acme.privateKey, daysFromFixedNow(-100))
+    await verify(Buffer.concat([stranger, good]), [toSigningKeyEntry(acme.publicKey)])
+    await verify(Buffer.concat([wrong, good]), [toSigningKeyEntry(acme.publicKey)])
   })
 
   it('checks at most 16 signatures in one file', async () => {
-    const stranger = await sign(sums, other.privateKey, day(-100))
+    const stranger = await signDetached(sums, other.privateKey, daysFromFixedNow(-100))
     const many = (count: number) => Buffer.concat([...new Array<Uint8Array>(count).fill(stranger), good])
-    await verify(many(15), [listed(acme.publicKey)])
-    await expect(verify(many(16), [listed(acme.publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
+    await verify(many(15), [toSigningKeyEntry(acme.publicKey)])
+    await expect(verify(many(16), [toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID'),
+    )
   })
 })
 
@@ -71,7 +80,7 @@ describe('the signature format check', () => {
   it('rejects an ASCII-armored signature, as clients do', async () => {
     const armored = (await openpgp.readSignature({ binarySignature: good })).armor()
     const signature = Buffer.from(armored)
-    await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(
+    await expect(verify(signature, [toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'armored'),
     )
   })
@@ -85,7 +94,9 @@ describe('the signature format check', () => {
     ['a huge file', Buffer.alloc(300_000, 0x88)],
     ['a public key', Buffer.from(acme.publicKey.write())],
   ])('rejects %s as a signature', async (_, signature) => {
-    await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
+    await expect(verify(signature, [toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID'),
+    )
   })
 
   it("rejects a key's self-certification in place of a signature over data", async () => {
@@ -93,15 +104,15 @@ describe('the signature format check', () => {
     if (certification === undefined) throw new Error('the key has a self-certification')
     const packets = new openpgp.PacketList<openpgp.SignaturePacket>()
     packets.push(certification)
-    await expect(verify(packets.write(), [listed(acme.publicKey)])).rejects.toMatchObject(
+    await expect(verify(packets.write(), [toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'not a signature over a document'),
     )
   })
 
   it('keeps the error message short, however many keys fail', async () => {
-    const wrong = await sign(Buffer.from('other'), acme.privateKey, day(-100))
+    const wrong = await signDetached(Buffer.from('other'), acme.privateKey, daysFromFixedNow(-100))
     const many = Buffer.concat(new Array<Uint8Array>(16).fill(wrong))
-    const keys = new Array<SigningKey>(40).fill(listed(acme.publicKey))
+    const keys = new Array<SigningKey>(40).fill(toSigningKeyEntry(acme.publicKey))
     const error = await verify(many, keys).catch((caught) => caught)
     expect(error.message.length).toBeLessThan(800)
   })
@@ -122,93 +133,104 @@ describe('key validation at the time of signing', () => {
     const { publicKey } = await openpgp.revokeKey({
       key: acme.privateKey,
       reasonForRevocation: { flag },
-      date: day(days),
+      date: daysFromFixedNow(days),
       format: 'object',
     })
-    await expect(verify(good, [listed(publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'revoked'))
+    await expect(verify(good, [toSigningKeyEntry(publicKey)])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID', 'revoked'),
+    )
   })
 
   it('rejects a signature by a revoked subkey', async () => {
-    const { privateKey } = await makeKey({ subkeys: [{ sign: true }] })
-    const signature = await sign(sums, privateKey, day(-100))
+    const { privateKey } = await generatePgpKey({ subkeys: [{ sign: true }] })
+    const signature = await signDetached(sums, privateKey, daysFromFixedNow(-100))
     const [subkey] = privateKey.subkeys
     if (subkey === undefined || !(privateKey.keyPacket instanceof openpgp.SecretKeyPacket))
       throw new Error('no sub-key')
-    await verify(signature, [listed(privateKey.toPublic())])
-    privateKey.subkeys[0] = await subkey.revoke(privateKey.keyPacket, { flag: superseded }, day(-50))
-    await expect(verify(signature, [listed(privateKey.toPublic())])).rejects.toMatchObject(
+    await verify(signature, [toSigningKeyEntry(privateKey.toPublic())])
+    privateKey.subkeys[0] = await subkey.revoke(privateKey.keyPacket, { flag: superseded }, daysFromFixedNow(-50))
+    await expect(verify(signature, [toSigningKeyEntry(privateKey.toPublic())])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'revoked'),
     )
   })
 
   it('rejects a key that was created after the signature', async () => {
-    const signature = await forge(sums, acme.privateKey, { date: day(-1001) })
-    await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(
+    const signature = await signWithoutChecks(sums, acme.privateKey, { date: daysFromFixedNow(-1001) })
+    await expect(verify(signature, [toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', /newer than the signature|created after the signature/),
     )
   })
 
   it('rejects a signature from the future, but tolerates a clock that is slightly ahead', async () => {
-    const keys = [listed(acme.publicKey)]
-    await verify(await forge(sums, acme.privateKey, { date: day(0.5) }), keys)
-    const future = await forge(sums, acme.privateKey, { date: day(3) })
+    const keys = [toSigningKeyEntry(acme.publicKey)]
+    await verify(await signWithoutChecks(sums, acme.privateKey, { date: daysFromFixedNow(0.5) }), keys)
+    const future = await signWithoutChecks(sums, acme.privateKey, { date: daysFromFixedNow(3) })
     await expect(verify(future, keys)).rejects.toMatchObject(rejection('SIGNATURE_INVALID', "this machine's clock"))
   })
 
   it('rejects a signature whose own lifetime has expired', async () => {
-    const signature = await forge(sums, acme.privateKey, { date: day(-100), lifeSeconds: 86_400 })
-    await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(
+    const signature = await signWithoutChecks(sums, acme.privateKey, {
+      date: daysFromFixedNow(-100),
+      lifeSeconds: 86_400,
+    })
+    await expect(verify(signature, [toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'the signature has expired'),
     )
   })
 
   it('accepts and flags a key that expired after signing, unless expiredKeys is refuse', async () => {
-    const { privateKey, publicKey } = await makeKey({ keyExpirationTime: 950 * 86_400 })
-    const signature = await sign(sums, privateKey, day(-100))
-    expect(await verify(signature, [listed(publicKey)])).toMatchObject({ keyExpired: true })
-    await expect(verify(signature, [listed(publicKey)], 'refuse')).rejects.toMatchObject(
+    const { privateKey, publicKey } = await generatePgpKey({ keyExpirationTime: 950 * 86_400 })
+    const signature = await signDetached(sums, privateKey, daysFromFixedNow(-100))
+    expect(await verify(signature, [toSigningKeyEntry(publicKey)])).toMatchObject({ keyExpired: true })
+    await expect(verify(signature, [toSigningKeyEntry(publicKey)], 'refuse')).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'expired keys are rejected here'),
     )
-    const late = await forge(sums, privateKey, { date: day(-10) })
-    await expect(verify(late, [listed(publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'expired'))
+    const late = await signWithoutChecks(sums, privateKey, { date: daysFromFixedNow(-10) })
+    await expect(verify(late, [toSigningKeyEntry(publicKey)])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID', 'expired'),
+    )
   })
 
   it('accepts a subkey that expired after signing, under a primary key that never expires', async () => {
-    const { privateKey, publicKey } = await makeKey({ subkeys: [{ sign: true, keyExpirationTime: 950 * 86_400 }] })
-    const signature = await sign(sums, privateKey, day(-100))
-    const signer = await verify(signature, [listed(publicKey)])
+    const { privateKey, publicKey } = await generatePgpKey({
+      subkeys: [{ sign: true, keyExpirationTime: 950 * 86_400 }],
+    })
+    const signature = await signDetached(sums, privateKey, daysFromFixedNow(-100))
+    const signer = await verify(signature, [toSigningKeyEntry(publicKey)])
     expect(signer).toMatchObject({ keyExpired: true, fingerprint: publicKey.getFingerprint() })
-    await expect(verify(signature, [listed(publicKey)], 'refuse')).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
+    await expect(verify(signature, [toSigningKeyEntry(publicKey)], 'refuse')).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID'),
+    )
   })
 
   it('accepts a key that was renewed after signing, and prefers it to an expired copy', async () => {
-    const { privateKey, publicKey } = await makeKey({ keyExpirationTime: 950 * 86_400 })
-    const signature = await sign(sums, privateKey, day(-100))
+    const { privateKey, publicKey } = await generatePgpKey({ keyExpirationTime: 950 * 86_400 })
+    const signature = await signDetached(sums, privateKey, daysFromFixedNow(-100))
     const renewed = await openpgp.reformatKey({
       privateKey,
       userIDs: { name: 'Acme', email: 'providers@acme.example' },
       keyExpirationTime: 3000 * 86_400,
-      date: day(-60),
+      date: daysFromFixedNow(-60),
       format: 'object',
     })
     for (const keys of [[renewed.publicKey], [publicKey, renewed.publicKey], [renewed.publicKey, publicKey]]) {
       for (const rule of ['accept', 'refuse'] as const) {
-        expect(await verify(signature, keys.map(listed), rule)).toMatchObject({ keyExpired: false })
+        expect(await verify(signature, keys.map(toSigningKeyEntry), rule)).toMatchObject({ keyExpired: false })
       }
     }
   })
 
   it('rejects a key that had expired when it signed, even if its self-signature is newer', async () => {
-    const { privateKey } = await makeKey()
-    const late = await forge(sums, privateKey, { date: day(-10) })
+    const { privateKey } = await generatePgpKey()
+    const late = await signWithoutChecks(sums, privateKey, { date: daysFromFixedNow(-10) })
     const { publicKey } = await openpgp.reformatKey({
       privateKey,
       userIDs: { name: 'Acme', email: 'providers@acme.example' },
       keyExpirationTime: 950 * 86_400,
-      date: day(-5),
+      date: daysFromFixedNow(-5),
       format: 'object',
     })
-    await expect(verify(late, [listed(publicKey)])).rejects.toMatchObject(
+    await expect(verify(late, [toSigningKeyEntry(publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'the key had expired when it signed'),
     )
   })
@@ -216,24 +238,32 @@ describe('key validation at the time of signing', () => {
 
 describe('weak algorithms', () => {
   it('a SHA-1 signature is accepted as in clients, and flagged as weak', async () => {
-    const key = await makeKey({ type: 'rsa', rsaBits: 2048 })
-    const sha1 = await forge(sums, key.privateKey, { date: day(-100), hash: openpgp.enums.hash.sha1 })
-    expect(await verify(sha1, [listed(key.publicKey)])).toMatchObject({ weak: true })
-    const sha256 = await forge(sums, key.privateKey, { date: day(-100) })
-    expect(await verify(sha256, [listed(key.publicKey)])).toMatchObject({ weak: false })
+    const key = await generatePgpKey({ type: 'rsa', rsaBits: 2048 })
+    const sha1 = await signWithoutChecks(sums, key.privateKey, {
+      date: daysFromFixedNow(-100),
+      hash: openpgp.enums.hash.sha1,
+    })
+    expect(await verify(sha1, [toSigningKeyEntry(key.publicKey)])).toMatchObject({ weak: true })
+    const sha256 = await signWithoutChecks(sums, key.privateKey, { date: daysFromFixedNow(-100) })
+    expect(await verify(sha256, [toSigningKeyEntry(key.publicKey)])).toMatchObject({ weak: false })
   })
 
   it('a 1024-bit RSA key is accepted as in clients, and flagged as weak', async () => {
     const config = { minRSABits: 1024 }
-    const { privateKey, publicKey } = await makeKey({ type: 'rsa', rsaBits: 1024, config })
-    const signature = await sign(sums, privateKey, day(-100), config)
-    expect(await verify(signature, [listed(publicKey)])).toMatchObject({ weak: true })
+    const { privateKey, publicKey } = await generatePgpKey({ type: 'rsa', rsaBits: 1024, config })
+    const signature = await signDetached(sums, privateKey, daysFromFixedNow(-100), config)
+    expect(await verify(signature, [toSigningKeyEntry(publicKey)])).toMatchObject({ weak: true })
   })
 
   it('an MD5 signature is rejected', async () => {
-    const { privateKey, publicKey } = await makeKey({ type: 'rsa', rsaBits: 2048 })
-    const signature = await forge(sums, privateKey, { date: day(-100), hash: openpgp.enums.hash.md5 })
-    await expect(verify(signature, [listed(publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'MD5'))
+    const { privateKey, publicKey } = await generatePgpKey({ type: 'rsa', rsaBits: 2048 })
+    const signature = await signWithoutChecks(sums, privateKey, {
+      date: daysFromFixedNow(-100),
+      hash: openpgp.enums.hash.md5,
+    })
+    await expect(verify(signature, [toSigningKeyEntry(publicKey)])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID', 'MD5'),
+    )
   })
 })
 
@@ -248,21 +278,25 @@ describe('unreadable keys', () => {
   ] as const
 
   it.each(unreadable)('the error is KEY_UNREADABLE with a reason if the only key is %s', async (_, text) => {
-    await expect(verify(good, [listed(text)])).rejects.toMatchObject(
+    await expect(verify(good, [toSigningKeyEntry(text)])).rejects.toMatchObject(
       rejection('KEY_UNREADABLE', /unreadable: .*key 1: ./),
     )
   })
 
   it.each(unreadable)('an unreadable key is ignored if another listed key signed: %s', async (_, text) => {
-    await verify(good, [listed(text), listed(acme.publicKey)])
-    await verify(good, [listed(acme.publicKey), listed(text)])
+    await verify(good, [toSigningKeyEntry(text), toSigningKeyEntry(acme.publicKey)])
+    await verify(good, [toSigningKeyEntry(acme.publicKey), toSigningKeyEntry(text)])
   })
 
   it('a failed signature is blamed on an unreadable key only if no readable key is its issuer', async () => {
-    const broken = listed('broken')
-    await expect(verify(good, [listed(other.publicKey), broken])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
-    const wrong = await sign(Buffer.from('other'), acme.privateKey, day(-100))
-    await expect(verify(wrong, [listed(acme.publicKey), broken])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
+    const broken = toSigningKeyEntry('broken')
+    await expect(verify(good, [toSigningKeyEntry(other.publicKey), broken])).rejects.toMatchObject(
+      rejection('KEY_UNREADABLE'),
+    )
+    const wrong = await signDetached(Buffer.from('other'), acme.privateKey, daysFromFixedNow(-100))
+    await expect(verify(wrong, [toSigningKeyEntry(acme.publicKey), broken])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID'),
+    )
   })
 })
 
@@ -280,13 +314,15 @@ describe('the parser for signing keys', () => {
     ['CR', armor.replace(/\r?\n/g, '\r')],
     ['a binary key', binary],
   ])('reads a signing key entry with %s', async (_, text) => {
-    expect(await verify(good, [listed(text)])).toMatchObject({ fingerprint: acme.publicKey.getFingerprint() })
+    expect(await verify(good, [toSigningKeyEntry(text)])).toMatchObject({
+      fingerprint: acme.publicKey.getFingerprint(),
+    })
   })
 
   it('reads at most 64 signing keys', async () => {
-    const many = (count: number) => new Array<SigningKey>(count).fill(listed(other.publicKey))
-    await verify(good, [...many(63), listed(acme.publicKey)])
-    await expect(verify(good, [...many(64), listed(acme.publicKey)])).rejects.toMatchObject(
+    const many = (count: number) => new Array<SigningKey>(count).fill(toSigningKeyEntry(other.publicKey))
+    await verify(good, [...many(63), toSigningKeyEntry(acme.publicKey)])
+    await expect(verify(good, [...many(64), toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
       rejection('KEY_UNREADABLE', 'more than 64 keys'),
     )
   })
@@ -294,14 +330,16 @@ describe('the parser for signing keys', () => {
   it('reads no more than 1 MB of key text, in linear time', async () => {
     const before = process.threadCpuUsage()
     const begins = '-----BEGIN PGP PUBLIC KEY BLOCK-----\n'.repeat(27_000)
-    await expect(verify(good, [listed(begins)])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
-    await expect(verify(good, [listed(`${begins}${begins}`), listed(acme.publicKey)])).rejects.toMatchObject(
-      rejection('KEY_UNREADABLE', 'more than 64 keys or'),
-    )
-    await expect(verify(good, [listed('-----END PGP PUBLIC KEY BLOCK-----\n'.repeat(27_000))])).rejects.toMatchObject(
+    await expect(verify(good, [toSigningKeyEntry(begins)])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
+    await expect(
+      verify(good, [toSigningKeyEntry(`${begins}${begins}`), toSigningKeyEntry(acme.publicKey)]),
+    ).rejects.toMatchObject(rejection('KEY_UNREADABLE', 'more than 64 keys or'))
+    await expect(
+      verify(good, [toSigningKeyEntry('-----END PGP PUBLIC KEY BLOCK-----\n'.repeat(27_000))]),
+    ).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
+    await expect(verify(good, [toSigningKeyEntry(' '.repeat(1_000_000))])).rejects.toMatchObject(
       rejection('KEY_UNREADABLE'),
     )
-    await expect(verify(good, [listed(' '.repeat(1_000_000))])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
     expect(process.threadCpuUsage(before).user / 1_000).toBeLessThan(3000)
   })
 })

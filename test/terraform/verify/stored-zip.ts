@@ -10,7 +10,10 @@ const CENTRAL = 0x02014b50
  * Packs any number of small files, where yazl takes minutes for tens of thousands. The count goes into a zip64 record.
  * With `statedCount`, that false count goes into the 16-bit field of the old record instead.
  */
-export function storedZip(files: Iterable<readonly [name: string, content: string]>, statedCount?: number): Buffer {
+export function makeUncompressedZip(
+  files: Iterable<readonly [name: string, content: string]>,
+  statedCount?: number,
+): Buffer {
   const contents: Buffer[] = []
   const directory: Buffer[] = []
   let offset = 0

@@ -4,7 +4,7 @@ import type { PackageHash } from '../../../src/terraform/protocol/package-hash.t
 import { hashPackageZip } from '../../../src/terraform/verify/package-h1.ts'
 import { planUncompressedZip } from '../../../src/terraform/verify/uncompressed-zip.ts'
 import { sha256 } from '../../fixtures/cached-archive.ts'
-import { makeZip, openFolder } from './zip-fixture.ts'
+import { createScratchDirectory, makeZip } from './zip-fixture.ts'
 
 const FILES = [
   ['program', 'text '.repeat(200_000)],
@@ -13,7 +13,7 @@ const FILES = [
 ] as const
 
 async function copyOf(zip: Buffer, h1?: string): Promise<Buffer | undefined> {
-  await using directory = await openFolder()
+  await using directory = await createScratchDirectory()
   const path = await directory.write('original', zip)
   const { hashes } = await hashPackageZip(path)
   const plan = await planUncompressedZip(path, (h1 ?? hashes[0]) as PackageHash)

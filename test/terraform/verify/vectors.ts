@@ -4,12 +4,12 @@ import { hasSharedData, sharedData } from '../../shared-data.ts'
 const root = sharedData('vectors/')
 
 /** True if the directory of real public data exists next to the project. */
-export const hasVectors = hasSharedData('vectors')
+export const hasTestVectors = hasSharedData('vectors')
 
-export function vector(path: string): URL {
+export function testVectorUrl(path: string): URL {
   return new URL(path, root)
 }
 
-export function readVector(path: string): Buffer {
-  return readFileSync(vector(path))
+export function readTestVectorBytes(path: string): Buffer {
+  return readFileSync(testVectorUrl(path))
 }

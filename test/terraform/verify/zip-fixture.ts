@@ -6,13 +6,13 @@ import { buffer } from 'node:stream/consumers'
 import { type Options, ZipFile } from 'yazl'
 
 /** A directory for the files of one test. Disposing deletes it. */
-export interface Folder extends AsyncDisposable {
+export interface ScratchDirectory extends AsyncDisposable {
   readonly path: string
   /** Returns the path of the file. */
   write(name: string, bytes: Buffer): Promise<string>
 }
 
-export async function openFolder(): Promise<Folder> {
+export async function createScratchDirectory(): Promise<ScratchDirectory> {
   const path = await mkdtemp(join(tmpdir(), 'terramirror-zip-'))
   return {
     path,
@@ -42,7 +42,7 @@ export async function makeZip(
 }
 
 /** Returns a copy. `from` and `to` must have the same length. */
-export function patch(bytes: Buffer, from: Buffer, to: Buffer): Buffer {
+export function replaceAllBytes(bytes: Buffer, from: Buffer, to: Buffer): Buffer {
   const patched = Buffer.from(bytes)
   for (let at = patched.indexOf(from); at >= 0; at = patched.indexOf(from, at + 1)) to.copy(patched, at)
   return patched

@@ -1,19 +1,19 @@
-import { requireProviders } from '../../client/laptop.ts'
-import { itemOf } from '../../fixtures/git-stage.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import { formatRequiredProviders } from '../../client/laptop.ts'
+import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
 
-export const WIDGET = `${HOST}/acme/widget`
-export const NET = `${HOST}/acme/net/aws`
-export const REPOSITORY = itemOf('net')
+export const WIDGET_PROVIDER_ADDRESS = `${REGISTRY_HOST}/acme/widget`
+export const NET_MODULE_ADDRESS = `${REGISTRY_HOST}/acme/net/aws`
+export const NET_REPOSITORY_ADDRESS = getGitItemName('net')
 
-export const PROVIDER = requireProviders({ widget: '1.0.0' })
-export const MODULE = moduleCalls({ registry: { source: NET, version: '1.0.0' } })
-export const GIT_MODULE = moduleCalls({ git: { source: `${REPOSITORY}.git?ref=v1.0.0` } })
+export const REQUIRED_PROVIDER_HCL = formatRequiredProviders({ widget: '1.0.0' })
+export const REGISTRY_MODULE_HCL = formatModuleCalls({ registry: { source: NET_MODULE_ADDRESS, version: '1.0.0' } })
+export const GIT_MODULE_HCL = formatModuleCalls({ git: { source: `${NET_REPOSITORY_ADDRESS}.git?ref=v1.0.0` } })
 
 /** A root module with every kind of source, and what editors and other tools leave beside it. */
-export const INFRASTRUCTURE = {
-  'main.tf': PROVIDER + MODULE + GIT_MODULE,
+export const ROOT_MODULE_FILES = {
+  'main.tf': REQUIRED_PROVIDER_HCL + REGISTRY_MODULE_HCL + GIT_MODULE_HCL,
   'variables.tf': 'variable "region" {\r\n  default = "a"\r\n}\r\n',
   'main.tf.orig': '<<<<<<< HEAD\n',
   '.#main.tf': 'an editor has it open',

@@ -1,14 +1,21 @@
 import { hash } from 'node:crypto'
-import { requireProviders } from '../../client/laptop.ts'
-import type { Script } from '../script.ts'
-import { GIT_MODULE, INFRASTRUCTURE, MODULE, PROVIDER, REPOSITORY, WIDGET } from './checkouts.ts'
+import { formatRequiredProviders } from '../../client/laptop.ts'
+import type { UpgradeTestScript } from '../script.ts'
+import {
+  GIT_MODULE_HCL,
+  NET_REPOSITORY_ADDRESS,
+  REGISTRY_MODULE_HCL,
+  REQUIRED_PROVIDER_HCL,
+  ROOT_MODULE_FILES,
+  WIDGET_PROVIDER_ADDRESS,
+} from './checkouts.ts'
 
 /** From the guides for laptops, CI, `exec`, client configuration, access, policies and other tools. */
-export const CLIENT_SCRIPTS: readonly Script[] = [
+export const CLIENT_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
   {
     name: 'exec-team-mirror',
     mirror: {},
-    files: INFRASTRUCTURE,
+    files: ROOT_MODULE_FILES,
     steps: `
       echo 'disable_checkpoint = true' > ~/.terraformrc; git config --global core.autocrlf true
       terramirror exec --record ~/used.txt -- terraform init
@@ -21,7 +28,7 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
   {
     name: 'exec-pipeline',
     mirror: {},
-    files: { 'live/main.tf': `${MODULE}variable "a" {}\noutput "a" {\n  value = var.a\n}\n` },
+    files: { 'live/main.tf': `${REGISTRY_MODULE_HCL}variable "a" {}\noutput "a" {\n  value = var.a\n}\n` },
     env: 'CI=true TF_IN_AUTOMATION=1 TF_INPUT=0 TF_VAR_a=one TF_DATA_DIR=.data LC_ALL=C',
     steps: `
       umask 002; terramirror exec --quiet -- sh -c 'terraform -chdir=live init'
@@ -35,7 +42,7 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
   {
     name: 'exec-opentofu-plugin-cache',
     mirror: {},
-    files: INFRASTRUCTURE,
+    files: ROOT_MODULE_FILES,
     env: 'TF_PLUGIN_CACHE_DIR="$PWD/plugins"',
     steps: `
       mkdir plugins; terramirror exec -- tofu init
@@ -45,9 +52,9 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
     name: 'exec-terragrunt',
     mirror: {},
     files: {
-      'root.hcl': `terraform {\n  source = "${REPOSITORY}.git?ref=v1.0.0"\n}\n`,
+      'root.hcl': `terraform {\n  source = "${NET_REPOSITORY_ADDRESS}.git?ref=v1.0.0"\n}\n`,
       'app/terragrunt.hcl': 'include "root" {\n  path = find_in_parent_folders("root.hcl")\n}\n',
-      'app/versions.tf': PROVIDER,
+      'app/versions.tf': REQUIRED_PROVIDER_HCL,
     },
     env: 'TG_NON_INTERACTIVE=true TG_DOWNLOAD_DIR="$HOME/downloads"',
     steps: `
@@ -58,29 +65,29 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
     name: 'exec-token-and-policy',
     mirror: {
       auth: { tokens: { ci: { sha256: hash('sha256', 'the-token-of-the-pipeline') } } },
-      policy: { versions: { [WIDGET]: '!= 1.1.0' } },
+      policy: { versions: { [WIDGET_PROVIDER_ADDRESS]: '!= 1.1.0' } },
     },
     files: {
-      'main.tf': requireProviders({ widget: '~> 1.0' }),
-      'banned/main.tf': requireProviders({ widget: '1.1.0' }),
+      'main.tf': formatRequiredProviders({ widget: '~> 1.0' }),
+      'banned/main.tf': formatRequiredProviders({ widget: '1.1.0' }),
     },
     steps: `
       terramirror exec -- terraform init # fails
       echo the-token-of-the-pipeline > ~/token; terramirror exec --token-file ~/token -- terraform init
       TERRAMIRROR_TOKEN=$(cat ~/token) terramirror exec -- terraform -chdir=banned init # fails
       admin policy --json
-      admin usage ${WIDGET} --json`,
+      admin usage ${WIDGET_PROVIDER_ADDRESS} --json`,
   },
   {
     name: 'exec-cache-volume',
     brokenIn: '2db78cd',
-    files: { 'main.tf': MODULE },
+    files: { 'main.tf': REGISTRY_MODULE_HCL },
     env: 'TERRAMIRROR_CACHE_DIR="$HOME/volume"',
     steps: 'mkdir -m 777 ~/volume; terramirror exec -- terraform init',
   },
   {
     name: 'exec-cache-of-previous-release',
-    files: INFRASTRUCTURE,
+    files: ROOT_MODULE_FILES,
     steps: `
       previous exec -- terraform init
       rm -rf .terraform; terramirror exec -- terraform init
@@ -90,7 +97,7 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
   {
     name: 'exec-git-path-reset',
     mirror: {},
-    files: { 'main.tf': GIT_MODULE },
+    files: { 'main.tf': GIT_MODULE_HCL },
     steps: `LOGIN_PATH=$PATH terramirror exec -- sh -c 'PATH=$LOGIN_PATH; terraform init'`,
   },
   {
@@ -104,7 +111,7 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
   {
     name: 'client-config',
     mirror: {},
-    files: { ...INFRASTRUCTURE, 'simple/main.tf': PROVIDER },
+    files: { ...ROOT_MODULE_FILES, 'simple/main.tf': REQUIRED_PROVIDER_HCL },
     env: 'SSL_CERT_FILE="$TERRAMIRROR_CA_FILE" GIT_SSL_CAINFO="$TERRAMIRROR_CA_FILE"',
     steps: `
       terramirror client-config --mirror "$TERRAMIRROR_URL" > ~/.terraformrc; terraform -chdir=simple init

@@ -1,15 +1,24 @@
-import { requireProviders } from '../../client/laptop.ts'
-import { itemOf } from '../../fixtures/git-stage.ts'
-import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import { formatRequiredProviders } from '../../client/laptop.ts'
+import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
-import type { Script } from '../script.ts'
-import { INFRASTRUCTURE, NET, PROVIDER, REPOSITORY, WIDGET } from './checkouts.ts'
+import type { UpgradeTestScript } from '../script.ts'
+import {
+  NET_MODULE_ADDRESS,
+  NET_REPOSITORY_ADDRESS,
+  REQUIRED_PROVIDER_HCL,
+  ROOT_MODULE_FILES,
+  WIDGET_PROVIDER_ADDRESS,
+} from './checkouts.ts'
 
-const BUSY = itemOf('busy')
+const BUSY = getGitItemName('busy')
 const BY_BRANCH_AND_COMMIT = {
-  ...INFRASTRUCTURE,
-  'busy.tf': moduleCalls({ branch: { source: `${BUSY}.git?ref=main` }, commit: { source: `${BUSY}.git?ref=COMMIT` } }),
+  ...ROOT_MODULE_FILES,
+  'busy.tf': formatModuleCalls({
+    branch: { source: `${BUSY}.git?ref=main` },
+    commit: { source: `${BUSY}.git?ref=COMMIT` },
+  }),
 }
 /** Commit IDs differ between runs, so the root is completed outside the checkout. */
 const PREPARE_ROOT = `
@@ -20,11 +29,11 @@ const INITIALIZE_ROOT = `
   cd ~/root/.terraform/modules; grep -x '# one' branch/main.tf; grep -x '# feature' commit/main.tf`
 
 /** From the guides for operations, monitoring, the admin API and air gaps. */
-export const OPERATOR_SCRIPTS: readonly Script[] = [
+export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
   {
     name: 'maintenance',
     mirror: {},
-    files: INFRASTRUCTURE,
+    files: ROOT_MODULE_FILES,
     steps: `
       admin warm . --dry-run --json
       admin warm . --strict --pin infra --platform linux_amd64 --platform darwin_arm64 --json
@@ -32,26 +41,26 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
       admin list --modules --json
       admin list --repositories --json
       admin show acme/widget 1.0.0 --json
-      admin show ${WIDGET} 1.1.0 # fails
-      admin explain ${WIDGET} 1.0.0 --json
+      admin show ${WIDGET_PROVIDER_ADDRESS} 1.1.0 # fails
+      admin explain ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --json
       admin stats --json
       admin origins --json
-      admin refresh ${WIDGET} 1.0.0 --json
+      admin refresh ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --json
       admin verify --json
-      admin verify ${WIDGET} 1.1.0 # fails
+      admin verify ${WIDGET_PROVIDER_ADDRESS} 1.1.0 # fails
       admin jobs show "$(admin jobs list --json | rows id | tail -n 1)" --json
       admin pin show infra --json
-      admin purge ${WIDGET} 1.0.0 --yes --json # fails
+      admin purge ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --yes --json # fails
       admin pin delete infra
-      admin purge ${WIDGET} 1.0.0 # fails
-      admin purge ${WIDGET} 1.0.0 --yes --json
-      admin purge ${WIDGET} 1.0.0 --yes # fails
-      admin purge ${REPOSITORY} --yes --json`,
+      admin purge ${WIDGET_PROVIDER_ADDRESS} 1.0.0 # fails
+      admin purge ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --yes --json
+      admin purge ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --yes # fails
+      admin purge ${NET_REPOSITORY_ADDRESS} --yes --json`,
   },
   {
     name: 'air-gap',
     mirror: { mode: 'sealed' },
-    files: INFRASTRUCTURE,
+    files: ROOT_MODULE_FILES,
     steps: `
       terramirror warm . --local --strict --pin infra --platform ${CURRENT_PLATFORM}
       terramirror export ~/mirror.tar --local --pins infra --json
@@ -89,7 +98,7 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
     name: 'air-gap-wanted',
     since: '2db78cd',
     mirror: { mode: 'sealed' },
-    files: { 'main.tf': PROVIDER },
+    files: { 'main.tf': REQUIRED_PROVIDER_HCL },
     steps: `
       terramirror exec -- terraform init # fails
       admin wanted --json
@@ -101,33 +110,33 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
     name: 'older-mirror',
     mirror: {},
     keepsMirror: true,
-    files: INFRASTRUCTURE,
+    files: ROOT_MODULE_FILES,
     steps: `
       admin warm . --strict --json
       admin list --json
-      admin show ${NET} 1.0.0 --json
+      admin show ${NET_MODULE_ADDRESS} 1.0.0 --json
       terramirror exec -- terraform init
       admin export - | terramirror import --local - --json`,
   },
   {
     name: 'http-api',
-    mirror: { defaultOrigin: HOST },
+    mirror: { defaultOrigin: REGISTRY_HOST },
     steps: `
       fetch "$TERRAMIRROR_URL"readyz
       fetch "$TERRAMIRROR_URL".well-known/terraform.json
-      fetch "$TERRAMIRROR_URL"providers/${WIDGET}/index.json # prints
-      fetch "$TERRAMIRROR_URL"providers/${WIDGET}/1.0.0.json
-      fetch "$TERRAMIRROR_URL"providers/${WIDGET}/1.0.0/linux_amd64/archive.zip -o widget.zip
-      fetch "$TERRAMIRROR_URL"v1/providers/${WIDGET}/1.0.0/download/linux/amd64
-      fetch "$TERRAMIRROR_URL"v1/modules/${NET}/versions
+      fetch "$TERRAMIRROR_URL"providers/${WIDGET_PROVIDER_ADDRESS}/index.json # prints
+      fetch "$TERRAMIRROR_URL"providers/${WIDGET_PROVIDER_ADDRESS}/1.0.0.json
+      fetch "$TERRAMIRROR_URL"providers/${WIDGET_PROVIDER_ADDRESS}/1.0.0/linux_amd64/archive.zip -o widget.zip
+      fetch "$TERRAMIRROR_URL"v1/providers/${WIDGET_PROVIDER_ADDRESS}/1.0.0/download/linux/amd64
+      fetch "$TERRAMIRROR_URL"v1/modules/${NET_MODULE_ADDRESS}/versions
       fetch "$TERRAMIRROR_URL"metrics | grep '^# TYPE terramirror' # prints
       api 'packages?q=widget&limit=10'
-      api warm -H 'Content-Type: application/json' -d '{"modules": [{"source": "${NET}"}], "dryRun": true}'
-      api pins/production -X PUT -H 'Content-Type: application/json' -d '{"items": ["${NET}"]}'
+      api warm -H 'Content-Type: application/json' -d '{"modules": [{"source": "${NET_MODULE_ADDRESS}"}], "dryRun": true}'
+      api pins/production -X PUT -H 'Content-Type: application/json' -d '{"items": ["${NET_MODULE_ADDRESS}"]}'
       api pins
       api pins/unknown --no-fail | grep -o '"code":"[A-Z_]*"' # prints
       api export -o ~/mirror.tar
-      api packages/${WIDGET}/1.0.0 -X DELETE
+      api packages/${WIDGET_PROVIDER_ADDRESS}/1.0.0 -X DELETE
       api import -X POST --upload-file ~/mirror.tar`,
   },
   {
@@ -144,10 +153,10 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
     name: 'warm-selections',
     mirror: {},
     files: {
-      'live/main.tf': PROVIDER,
-      'live/.terraform.lock.hcl': `provider "${WIDGET}" {\r\n  version = "1.0.0"\r\n}\r\n`,
-      'live/examples/old/main.tf': requireProviders({ widget: '0.1.0' }),
-      'list.txt': `# For the next release\n${WIDGET} 1.1.0\n\nmodule ${NET} 1.0.0\n`,
+      'live/main.tf': REQUIRED_PROVIDER_HCL,
+      'live/.terraform.lock.hcl': `provider "${WIDGET_PROVIDER_ADDRESS}" {\r\n  version = "1.0.0"\r\n}\r\n`,
+      'live/examples/old/main.tf': formatRequiredProviders({ widget: '0.1.0' }),
+      'list.txt': `# For the next release\n${WIDGET_PROVIDER_ADDRESS} 1.1.0\n\nmodule ${NET_MODULE_ADDRESS} 1.0.0\n`,
     },
     steps: `
       admin warm ./live
@@ -155,12 +164,12 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
       admin warm ./live --strict --exclude examples
       admin warm --from-file list.txt --lock-file live/.terraform.lock.hcl --platform all --json
       admin pin set live --lock-file live/.terraform.lock.hcl --json
-      admin warm ${WIDGET}@9.0.0 --json # fails`,
+      admin warm ${WIDGET_PROVIDER_ADDRESS}@9.0.0 --json # fails`,
   },
   {
     name: 'warm-version-range',
     brokenIn: '2db78cd',
-    files: { 'main.tf': PROVIDER, '.terraform-version': 'latest:^1.9\n' },
+    files: { 'main.tf': REQUIRED_PROVIDER_HCL, '.terraform-version': 'latest:^1.9\n' },
     steps: 'terramirror warm . --local --strict --json',
   },
   {
@@ -171,10 +180,10 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
       'env/terragrunt.hcl': `generate "versions" {
   path      = "versions.tf"
   if_exists = "overwrite"
-  contents  = ${JSON.stringify(requireProviders({ widget: '1.1.0' }))}
+  contents  = ${JSON.stringify(formatRequiredProviders({ widget: '1.1.0' }))}
 }\n`,
       'env/variables.tf': 'variable "region" {}\n',
-      'env/.terraform.lock.hcl': `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
+      'env/.terraform.lock.hcl': `provider "${WIDGET_PROVIDER_ADDRESS}" {\n  version = "1.0.0"\n}\n`,
       'env/app/terragrunt.hcl': 'include {\n  path = find_in_parent_folders()\n}\n',
       'env/app/main.tf': '',
     },

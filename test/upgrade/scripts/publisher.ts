@@ -1,17 +1,17 @@
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
-import { NETWORK, release, TOOL } from '../../server/in-house/in-house-fixture.ts'
-import type { Script } from '../script.ts'
+import { buildReleaseFiles, IN_HOUSE_MODULE, IN_HOUSE_PROVIDER } from '../../server/in-house/in-house-fixture.ts'
+import type { UpgradeTestScript } from '../script.ts'
 
 /** A module in `network`, and a root module that shows which of its files arrive. */
 const MODULE = {
   'network/main.tf': 'output "a" {\n  value = 1\n}\n',
-  'main.tf': moduleCalls({ network: { source: NETWORK, version: '1.0.0' } }),
+  'main.tf': formatModuleCalls({ network: { source: IN_HOUSE_MODULE, version: '1.0.0' } }),
 }
-const PROVIDER = await release('1.0.0', { platforms: [CURRENT_PLATFORM, 'darwin_amd64'], sums: true })
+const PROVIDER = await buildReleaseFiles('1.0.0', { platforms: [CURRENT_PLATFORM, 'darwin_amd64'], sums: true })
 
 /** From the guide for in-house providers and modules. */
-export const PUBLISHER_SCRIPTS: readonly Script[] = [
+export const PUBLISHER_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
   {
     name: 'publish-module',
     mirror: {},
@@ -25,10 +25,10 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
     },
     steps: `
       cd network; commit; git tag v1.0.0; echo 1.0.0 > VERSION
-      cd network; admin publish . ${NETWORK} v1.0.0 --json
-      admin publish ./network ${NETWORK} 1.0.0 --json
-      echo >> network/main.tf; admin publish ./network ${NETWORK} 1.0.0 # fails
-      tar -czf ~/network.tar.gz network; admin publish ~/network.tar.gz ${NETWORK} 1.1.0
+      cd network; admin publish . ${IN_HOUSE_MODULE} v1.0.0 --json
+      admin publish ./network ${IN_HOUSE_MODULE} 1.0.0 --json
+      echo >> network/main.tf; admin publish ./network ${IN_HOUSE_MODULE} 1.0.0 # fails
+      tar -czf ~/network.tar.gz network; admin publish ~/network.tar.gz ${IN_HOUSE_MODULE} 1.1.0
       terramirror exec -- terraform get`,
   },
   {
@@ -36,11 +36,11 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
     mirror: {},
     files: {
       ...PROVIDER,
-      'main.tf': `terraform {\n  required_providers {\n    tool = { source = "${TOOL}" }\n  }\n}\n`,
+      'main.tf': `terraform {\n  required_providers {\n    tool = { source = "${IN_HOUSE_PROVIDER}" }\n  }\n}\n`,
     },
     steps: `
       mkdir dist; mv terraform-provider-* dist; touch dist/artifacts.json dist/config.yaml
-      admin publish dist ${TOOL} --json
+      admin publish dist ${IN_HOUSE_PROVIDER} --json
       terramirror exec -- terraform init`,
   },
   {
@@ -60,7 +60,7 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
     brokenIn: '2db78cd',
     // An ignored file may be a secret, so `publish` may either fail or include it. It must not succeed without it.
     steps: `
-      cd network; commit; admin publish . ${NETWORK} 1.0.0 || admin publish . ${NETWORK} 1.0.0 --include bin/
+      cd network; commit; admin publish . ${IN_HOUSE_MODULE} 1.0.0 || admin publish . ${IN_HOUSE_MODULE} 1.0.0 --include bin/
       terramirror exec -- terraform get; test -f .terraform/modules/network/bin/tool`,
   },
   {
@@ -70,7 +70,7 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
     files: { ...MODULE, 'network/.gitmodules': '[submodule "ci"]\n\tpath = ci\n\turl = ../ci\n' },
     steps: `
       cd network; commit; mkdir ci; git update-index --add --cacheinfo 160000,${'1'.repeat(40)},ci; commit
-      cd network; admin publish . ${NETWORK} 1.0.0`,
+      cd network; admin publish . ${IN_HOUSE_MODULE} 1.0.0`,
   },
   {
     name: 'list-published',
@@ -78,9 +78,9 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
     mirror: {},
     files: { ...MODULE, ...PROVIDER },
     steps: `
-      mkdir -p ~/in-house/${TOOL}; cp terraform-provider-* ~/in-house/${TOOL}
-      for version in 1.0.0 1.1.0; do admin publish ./network ${NETWORK} $version; done
-      admin warm ${TOOL} --platform darwin_amd64 --module ${NETWORK}@1.0.0
+      mkdir -p ~/in-house/${IN_HOUSE_PROVIDER}; cp terraform-provider-* ~/in-house/${IN_HOUSE_PROVIDER}
+      for version in 1.0.0 1.1.0; do admin publish ./network ${IN_HOUSE_MODULE} $version; done
+      admin warm ${IN_HOUSE_PROVIDER} --platform darwin_amd64 --module ${IN_HOUSE_MODULE}@1.0.0
       admin list --all --json | tee ~/packages
       admin list --modules --all --json | tee ~/modules
       rows item < ~/packages; rows item < ~/modules # prints
@@ -93,11 +93,11 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
     mirror: {},
     files: MODULE,
     steps: `
-      terramirror publish ./network ${NETWORK} 1.0.0 --dry-run --json
-      admin publish ./network ${NETWORK} 1.0.0
+      terramirror publish ./network ${IN_HOUSE_MODULE} 1.0.0 --dry-run --json
+      admin publish ./network ${IN_HOUSE_MODULE} 1.0.0
       api 'modules?published=true'
-      admin export ~/network.tar ${NETWORK} --json
-      admin unpublish ${NETWORK} 1.0.0 --yes --json
-      admin publish ./network ${NETWORK} 1.0.0 # fails`,
+      admin export ~/network.tar ${IN_HOUSE_MODULE} --json
+      admin unpublish ${IN_HOUSE_MODULE} 1.0.0 --yes --json
+      admin publish ./network ${IN_HOUSE_MODULE} 1.0.0 # fails`,
   },
 ]

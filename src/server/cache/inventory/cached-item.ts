@@ -17,11 +17,11 @@ export interface CachedItem {
 }
 
 /** The blobs that an item needs, without duplicates. */
-export function blobsOf({ digest, earlier = [] }: CachedItem): Set<Sha256> {
+export function getItemBlobs({ digest, earlier = [] }: CachedItem): Set<Sha256> {
   return new Set([digest, ...earlier])
 }
 
-export function isSameItem(a: CachedItem, b: CachedItem): boolean {
+export function isSameCachedItem(a: CachedItem, b: CachedItem): boolean {
   return (
     a.name === b.name &&
     a.digest === b.digest &&

@@ -1,5 +1,5 @@
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { pinKey } from '../pins/pinned-item.ts'
+import { toPinKey } from '../pins/pinned-item.ts'
 
 /**
  * An import does not change the record of an item that is already cached, so its time is stored in `UsageTracker`,
@@ -9,12 +9,12 @@ import { pinKey } from '../pins/pinned-item.ts'
 const IMPORT_PREFIX = 'import of '
 
 /** The name under which `UsageTracker` records the imports of a version or a repository. */
-export function importName(version: string): string {
-  return IMPORT_PREFIX + pinKey(version)
+export function toImportUsageKey(version: string): string {
+  return IMPORT_PREFIX + toPinKey(version)
 }
 
 /** The version to which a package belongs. Any other name is returned as it is. */
-export function versionOf(name: string): string {
+export function stripPlatformFromName(name: string): string {
   return name.split(' ', 2).join(' ')
 }
 
@@ -22,10 +22,10 @@ export function versionOf(name: string): string {
  * Returns a predicate for the names in `UsageTracker` that are still needed. Repositories are not in the inventory, so
  * all their names are kept.
  */
-export function findNeededUses(inventory: {
+export function createUsageRetentionFilter(inventory: {
   has(name: string): boolean
   all(): readonly { readonly name: string }[]
 }): (name: string) => boolean {
-  const imports = new Set(inventory.all().map(({ name }) => importName(versionOf(name))))
+  const imports = new Set(inventory.all().map(({ name }) => toImportUsageKey(stripPlatformFromName(name))))
   return (name) => inventory.has(name) || imports.has(name) || isRepositoryName(name.replace(IMPORT_PREFIX, ''))
 }

@@ -1,6 +1,6 @@
 import type { Log } from '../../../base/log.ts'
 import type { Journal } from '../../store/journal.ts'
-import { type InventoryFact, type InventoryLine, parseInventoryLine } from './inventory-line.ts'
+import { type InventoryJournalEntry, type InventoryJournalLine, parseInventoryLine } from './inventory-line.ts'
 
 /** When this many lines follow a snapshot, a new one is written. */
 const MAX_CHANGES = 10_000
@@ -11,7 +11,7 @@ export interface InventoryJournalParts {
   /** Where the lines are written; without it, nothing is. The caller closes it. */
   readonly journal?: Journal
   /** The lines of a complete snapshot, as of now. */
-  readonly snapshot: () => Iterable<InventoryLine>
+  readonly snapshot: () => Iterable<InventoryJournalLine>
 }
 
 /**
@@ -33,7 +33,7 @@ export class InventoryJournal {
    * Yields the saved entries in order, or none if the journal does not start with a snapshot.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async *read(): AsyncIterable<InventoryFact> {
+  async *read(): AsyncIterable<InventoryJournalEntry> {
     let isFirst = true
     for await (const line of this.#parts.journal?.read() ?? []) {
       const entry = parseInventoryLine(line)
@@ -45,7 +45,7 @@ export class InventoryJournal {
   }
 
   /** Adds a line. Never rejects: a missing line is noticed when the inventory is compared with the records. */
-  async append(line: InventoryLine): Promise<void> {
+  async append(line: InventoryJournalLine): Promise<void> {
     const { journal } = this.#parts
     if (journal === undefined) return
     this.changes += 1

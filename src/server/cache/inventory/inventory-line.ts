@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { findKind } from '../../../terraform/protocol/item-address.ts'
-import { sha256 } from '../stored-record.ts'
+import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
+import { storedSha256Schema } from '../stored-record.ts'
 import type { CachedItem } from './cached-item.ts'
 
 /**
@@ -13,17 +13,17 @@ const DIGESTS_PER_LINE = 50
 
 const itemLineSchema = z.object({
   item: z.string(),
-  digest: sha256,
+  digest: storedSha256Schema,
   size: z.number(),
   cachedAt: z.number(),
-  earlier: z.array(sha256).exactOptional(),
+  earlier: z.array(storedSha256Schema).exactOptional(),
 })
 
 /**
  * One journal line: the start of a snapshot, a cached item, a removed item, a record that is about to change, or the
  * digests of verification files.
  */
-export type InventoryLine =
+export type InventoryJournalLine =
   | { readonly format: number }
   | z.input<typeof itemLineSchema>
   | { readonly gone: string }
@@ -31,44 +31,46 @@ export type InventoryLine =
   | { readonly evidence: readonly string[] }
 
 /** A parsed journal line. */
-export type InventoryFact =
+export type InventoryJournalEntry =
   | { readonly kind: 'start' }
   | { readonly kind: 'cached'; readonly item: CachedItem }
   | { readonly kind: 'gone' | 'changing'; readonly name: string }
-  | { readonly kind: 'evidence'; readonly digests: z.output<typeof sha256>[] }
+  | { readonly kind: 'evidence'; readonly digests: z.output<typeof storedSha256Schema>[] }
 
 const lineSchema = z.union([
-  itemLineSchema.transform(({ item, ...rest }): InventoryFact | undefined => {
-    const kind = findKind(item)
+  itemLineSchema.transform(({ item, ...rest }): InventoryJournalEntry | undefined => {
+    const kind = detectItemKind(item)
     return kind && { kind: 'cached', item: { name: item, kind, ...rest } }
   }),
-  z.object({ gone: z.string() }).transform(({ gone }): InventoryFact => ({ kind: 'gone', name: gone })),
-  z.object({ changing: z.string() }).transform(({ changing }): InventoryFact => ({ kind: 'changing', name: changing })),
+  z.object({ gone: z.string() }).transform(({ gone }): InventoryJournalEntry => ({ kind: 'gone', name: gone })),
   z
-    .object({ evidence: z.array(sha256) })
-    .transform(({ evidence }): InventoryFact => ({ kind: 'evidence', digests: evidence })),
-  z.object({ format: z.literal(FORMAT) }).transform((): InventoryFact => ({ kind: 'start' })),
+    .object({ changing: z.string() })
+    .transform(({ changing }): InventoryJournalEntry => ({ kind: 'changing', name: changing })),
+  z
+    .object({ evidence: z.array(storedSha256Schema) })
+    .transform(({ evidence }): InventoryJournalEntry => ({ kind: 'evidence', digests: evidence })),
+  z.object({ format: z.literal(FORMAT) }).transform((): InventoryJournalEntry => ({ kind: 'start' })),
 ])
 
 /** Reads a line; undefined if it has another format. */
-export function parseInventoryLine(entry: unknown): InventoryFact | undefined {
+export function parseInventoryLine(entry: unknown): InventoryJournalEntry | undefined {
   return lineSchema.safeParse(entry).data
 }
 
 /** The line for a cached item, or for a name that is not cached any more. */
-export function lineOf(name: string, item: CachedItem | undefined): InventoryLine {
+export function toInventoryLine(name: string, item: CachedItem | undefined): InventoryJournalLine {
   if (item === undefined) return { gone: name }
   const { digest, size, cachedAt, earlier } = item
   return { item: name, digest, size, cachedAt, ...(earlier === undefined ? {} : { earlier: [...earlier] }) }
 }
 
 /** A complete snapshot. `changing` are the names whose records are being written right now. */
-export function* snapshotLines(
+export function* toInventorySnapshotLines(
   items: readonly CachedItem[],
   state: { readonly evidence: readonly string[]; readonly changing: readonly string[] },
-): Iterable<InventoryLine> {
+): Iterable<InventoryJournalLine> {
   yield { format: FORMAT }
-  for (const item of items) yield lineOf(item.name, item)
+  for (const item of items) yield toInventoryLine(item.name, item)
   for (let index = 0; index < state.evidence.length; index += DIGESTS_PER_LINE) {
     yield { evidence: state.evidence.slice(index, index + DIGESTS_PER_LINE) }
   }

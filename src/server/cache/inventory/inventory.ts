@@ -1,22 +1,22 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import type { Log } from '../../../base/log.ts'
-import { findKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
+import { detectItemKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { ListPage } from '../list-page.ts'
-import { type CachedItem, isSameItem } from './cached-item.ts'
+import { type CachedItem, isSameCachedItem } from './cached-item.ts'
 import { InventoryJournal } from './inventory-journal.ts'
-import { type InventoryFact, lineOf, snapshotLines } from './inventory-line.ts'
-import { ItemIndex, type ItemQuery } from './item-index.ts'
-import type { ItemRecords } from './item-records.ts'
-import { Pace } from './pace.ts'
+import { type InventoryJournalEntry, toInventoryLine, toInventorySnapshotLines } from './inventory-line.ts'
+import { CachedItemIndex, type CachedItemQuery } from './item-index.ts'
+import type { ItemRecordStore } from './item-records.ts'
+import { BackgroundThrottle } from './pace.ts'
 
 /** At startup, a new snapshot is written if more changes than this follow the last one. */
 const MIN_CHANGES_AT_START = 1_000
 const RETRY_MS = 30_000
 
-export interface InventoryParts {
+export interface CacheInventoryParts {
   readonly log: Log
   /** Where a copy is saved for the next process; without it, every start reads all records. The caller closes it. */
   readonly journal?: Journal
@@ -29,10 +29,10 @@ export interface InventoryParts {
  * instead (`ProviderStore`, `ModuleStore`), because the records are the source of truth. The inventory is loaded from a
  * crash-safe journal, and then reconciled with all records in the background.
  */
-export class Inventory {
-  readonly #index = new ItemIndex()
+export class CacheInventory {
+  readonly #index = new CachedItemIndex()
   #verificationFiles = new Set<Sha256>()
-  readonly #parts: InventoryParts
+  readonly #parts: CacheInventoryParts
   readonly #journal: InventoryJournal
   /** The number of running writes for each name whose record is being written. */
   readonly #changing = new Map<string, number>()
@@ -42,16 +42,16 @@ export class Inventory {
   readonly #complete = Promise.withResolvers<void>()
   readonly #reconciled = Promise.withResolvers<void>()
   #isComplete = false
-  #records: readonly ItemRecords[] = []
+  #records: readonly ItemRecordStore[] = []
   #starting: Promise<void> | undefined
   #reconciling: Promise<void> | undefined
 
-  constructor(parts: InventoryParts) {
+  constructor(parts: CacheInventoryParts) {
     this.#parts = parts
-    const getState = (): Parameters<typeof snapshotLines>[1] => {
+    const getState = (): Parameters<typeof toInventorySnapshotLines>[1] => {
       return { evidence: [...this.#verificationFiles], changing: [...this.#changing.keys()] }
     }
-    this.#journal = new InventoryJournal({ ...parts, snapshot: () => snapshotLines(this.all(), getState()) })
+    this.#journal = new InventoryJournal({ ...parts, snapshot: () => toInventorySnapshotLines(this.all(), getState()) })
   }
 
   /** True as soon as everything that was cached at the start is in the inventory. */
@@ -61,7 +61,7 @@ export class Inventory {
 
   /** Resolves when `isComplete` becomes true. @throws the reason of `signal`, if that comes first */
   whenComplete(signal?: AbortSignal): Promise<void> {
-    return untilAborted(this.#complete.promise, signal)
+    return awaitUnlessAborted(this.#complete.promise, signal)
   }
 
   /**
@@ -69,7 +69,7 @@ export class Inventory {
    * @throws the reason of `signal`, if it aborts first
    */
   whenReconciled(signal?: AbortSignal): Promise<void> {
-    return untilAborted(this.#reconciled.promise, signal)
+    return awaitUnlessAborted(this.#reconciled.promise, signal)
   }
 
   get(name: string): CachedItem | undefined {
@@ -99,7 +99,7 @@ export class Inventory {
   }
 
   /** One page of items, sorted by name. */
-  page(query: ItemQuery): ListPage<CachedItem> {
+  page(query: CachedItemQuery): ListPage<CachedItem> {
     return this.#index.page(query)
   }
 
@@ -148,7 +148,7 @@ export class Inventory {
   }
 
   /** Loads the copy, then compares it with the records, and tries again until that succeeds. Never rejects. */
-  start(records: readonly ItemRecords[], signal: AbortSignal): Promise<void> {
+  start(records: readonly ItemRecordStore[], signal: AbortSignal): Promise<void> {
     this.#records = records
     this.#starting = this.#start(signal)
     return this.#starting
@@ -199,7 +199,7 @@ export class Inventory {
     const verificationFiles = new Set<Sha256>()
     const seen = new Set<CachedItem>()
     let differences = 0
-    const throttle = new Pace(signal)
+    const throttle = new BackgroundThrottle(signal)
     for (const records of this.#records) {
       for await (const version of records.recorded()) {
         for (const digest of version.evidence) verificationFiles.add(digest)
@@ -222,7 +222,7 @@ export class Inventory {
     for (const item of recorded) {
       if (changed.has(item.name)) continue
       const indexed = this.get(item.name)
-      if (indexed !== undefined && isSameItem(indexed, item)) {
+      if (indexed !== undefined && isSameCachedItem(indexed, item)) {
         seen.add(indexed)
       } else {
         this.#index.set(item)
@@ -265,7 +265,7 @@ export class Inventory {
   }
 
   #apply(
-    entry: InventoryFact & { kind: 'cached' | 'gone' | 'changing' },
+    entry: InventoryJournalEntry & { kind: 'cached' | 'gone' | 'changing' },
     { changed, unsettled }: { changed: ReadonlySet<string>; unsettled: Set<string> },
   ): void {
     const name = entry.kind === 'cached' ? entry.item.name : entry.name
@@ -289,7 +289,7 @@ export class Inventory {
 
   /** Updates one item from its record, if that can be read. */
   async #reread(name: string): Promise<void> {
-    const records = this.#records.find(({ kind }) => kind === findKind(name))
+    const records = this.#records.find(({ kind }) => kind === detectItemKind(name))
     if (records === undefined) return
     try {
       this.#set(name, await records.readItem(name))
@@ -301,7 +301,7 @@ export class Inventory {
   #set(name: string, item: CachedItem | undefined): void {
     if (item !== undefined) this.#index.set(item)
     else if (this.#index.delete(name)) this.#parts.onRemoved?.(name)
-    void this.#journal.append(lineOf(name, item))
+    void this.#journal.append(toInventoryLine(name, item))
     if (this.#isComplete) this.#journal.compactIfLong()
   }
 }

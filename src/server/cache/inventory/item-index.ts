@@ -1,10 +1,10 @@
-import { ITEM_KINDS, type ItemKind, SYNTAX } from '../../../terraform/protocol/item-address.ts'
+import { ITEM_ADDRESS_SYNTAX, ITEM_KINDS, type ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { ListPage } from '../list-page.ts'
-import { blobsOf, type CachedItem } from './cached-item.ts'
+import { type CachedItem, getItemBlobs } from './cached-item.ts'
 
 /** Selects items. Address parts must match exactly. `q` matches anywhere in the name, ignoring case. */
-export interface ItemQuery {
+export interface CachedItemQuery {
   readonly kind: ItemKind
   readonly origin?: string | undefined
   readonly namespace?: string | undefined
@@ -24,7 +24,7 @@ export interface ItemQuery {
  * Indexes cached items by name and by blob. Names are sorted by UTF-16 code units, so a page starts where the previous
  * one ended, even if items were added or removed in between.
  */
-export class ItemIndex {
+export class CachedItemIndex {
   /** Sorted by name, for binary search: a map would need more memory than the items themselves. */
   readonly #sorted: Readonly<Record<ItemKind, CachedItem[]>> = { provider: [], module: [] }
   readonly #owners = new Map<Sha256, CachedItem | readonly CachedItem[]>()
@@ -50,7 +50,7 @@ export class ItemIndex {
       items.splice(index, 0, item)
     }
     this.#bytes[item.kind] += item.size
-    for (const digest of blobsOf(item)) this.#addOwner(digest, item)
+    for (const digest of getItemBlobs(item)) this.#addOwner(digest, item)
   }
 
   /** Returns false if there is no item with this name. */
@@ -87,7 +87,7 @@ export class ItemIndex {
   }
 
   /** One page of items, sorted by name. */
-  page(query: ItemQuery): ListPage<CachedItem> {
+  page(query: CachedItemQuery): ListPage<CachedItem> {
     const { kind, after, limit } = query
     const all = this.#sorted[kind]
     const { prefix, matches } = compileQuery(query)
@@ -111,7 +111,7 @@ export class ItemIndex {
 
   #drop(item: CachedItem): void {
     this.#bytes[item.kind] -= item.size
-    for (const digest of blobsOf(item)) {
+    for (const digest of getItemBlobs(item)) {
       const [owner, ...others] = this.ownersOf(digest).filter((each) => each !== item)
       if (owner === undefined) this.#owners.delete(digest)
       else this.#owners.set(digest, others.length === 0 ? owner : [owner, ...others])
@@ -120,7 +120,10 @@ export class ItemIndex {
 }
 
 /** The items that match a query, in their order and without its limit. */
-export function selectItems<T extends Pick<CachedItem, 'name' | 'kind'>>(items: readonly T[], query: ItemQuery): T[] {
+export function filterItemsByQuery<T extends Pick<CachedItem, 'name' | 'kind'>>(
+  items: readonly T[],
+  query: CachedItemQuery,
+): T[] {
   const { prefix, matches } = compileQuery(query)
   const { after = '' } = query
   return items.filter(
@@ -141,12 +144,12 @@ function lowerBound(items: readonly CachedItem[], name: string): number {
 }
 
 /** The leading parts become a prefix, which binary search finds. The others are compared with each name. */
-function compileQuery(query: ItemQuery): {
+function compileQuery(query: CachedItemQuery): {
   prefix: string
   matches: (name: string) => boolean
 } {
   const { kind, version, platform, q } = query
-  const wanted = SYNTAX[kind].segments.map((segment) => query[segment])
+  const wanted = ITEM_ADDRESS_SYNTAX[kind].segments.map((segment) => query[segment])
   const gap = wanted.indexOf(undefined)
   const prefix =
     gap === -1

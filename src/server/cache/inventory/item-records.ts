@@ -5,13 +5,13 @@ import type { RecordKey } from '../../store/record-store.ts'
 import type { CachedItem } from './cached-item.ts'
 
 /** The recorded contents of one provider or module version. */
-export interface Recorded {
+export interface RecordedVersionContents {
   readonly items: readonly CachedItem[]
   /** Blobs that a release needs apart from its archives. */
   readonly evidence: Iterable<Sha256>
 }
 
-export type FileUse =
+export type CachedFilePurpose =
   | { readonly kind: 'item'; readonly item: CachedItem; readonly id: ItemVersion }
   /** SHA256SUMS, signatures and keys of a release. */
   | { readonly kind: 'evidence'; readonly id: ItemVersion }
@@ -19,13 +19,13 @@ export type FileUse =
 /** A blob that a record refers to. */
 export interface CachedFile {
   readonly digest: Sha256
-  readonly use: FileUse
+  readonly use: CachedFilePurpose
   /** False for outdated files, which are kept if present but not reported if missing. */
   readonly isRequired: boolean
 }
 
 /** All files of one version of a provider or module. */
-export interface FileGroup {
+export interface VersionFileGroup {
   /** For example, `registry.terraform.io/hashicorp/aws 5.100.0`. */
   readonly name: string
   /** The files that are recorded when this is called. @throws MirrorError `STORAGE_FAILED` */
@@ -33,7 +33,7 @@ export interface FileGroup {
 }
 
 /** Exclusive write access to a version, until it is disposed of. `ItemRemover` handles pins and blobs. */
-export interface LockedItems extends Disposable {
+export interface LockedVersionItems extends Disposable {
   readonly items: readonly CachedItem[]
   /** Deletes the record of an item, if there is one. If the item is fetched again, it must be the same. */
   deleteItem(name: string): Promise<void>
@@ -45,22 +45,22 @@ export interface LockedItems extends Disposable {
  * The records of one kind of item, as used by the inventory, eviction, purging and verification. The records are the
  * source of truth, and the inventory is a copy.
  */
-export interface ItemRecords {
+export interface ItemRecordStore {
   readonly kind: ItemKind
   /** Everything that is recorded, version by version, in no particular order. @throws MirrorError `STORAGE_FAILED` */
-  recorded(): AsyncIterable<Recorded>
+  recorded(): AsyncIterable<RecordedVersionContents>
   /** One item as it is recorded now. @throws MirrorError `STORAGE_FAILED` */
   readItem(name: string): Promise<CachedItem | undefined>
   /**
    * Waits for exclusive write access to a version.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  lock(id: ItemVersion): Promise<LockedItems>
+  lock(id: ItemVersion): Promise<LockedVersionItems>
   /**
    * Every blob that a record refers to, for items whose name starts with `prefix`.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  files(prefix: string): AsyncIterable<FileGroup>
+  files(prefix: string): AsyncIterable<VersionFileGroup>
 }
 
 /** How verification checks the records of one kind. */

@@ -1,33 +1,33 @@
 import { formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { parseItemName } from '../item-name.ts'
-import type { PinnedSets } from '../pins/pinned-sets.ts'
-import { type CachedItem, isSameItem } from './cached-item.ts'
-import type { ItemRecords, LockedItems } from './item-records.ts'
+import type { PinSetStore } from '../pins/pinned-sets.ts'
+import { type CachedItem, isSameCachedItem } from './cached-item.ts'
+import type { ItemRecordStore, LockedVersionItems } from './item-records.ts'
 
-export interface ItemRemovalParts {
+export interface ItemRemoverParts {
   /** One for each kind of item. */
-  readonly itemRecords: readonly ItemRecords[]
-  readonly holds: BlobHolds
-  readonly pins: Pick<PinnedSets, 'unlessPinned'>
+  readonly itemRecords: readonly ItemRecordStore[]
+  readonly holds: BlobHoldTracker
+  readonly pins: Pick<PinSetStore, 'unlessPinned'>
 }
 
 /** Only an `invalid` item is removed despite a pin: it was unpublished or replaced, or its archive is lost for good. */
-export type RemovalReason = 'evicted' | 'purged' | 'invalid'
+export type ItemRemovalReason = 'evicted' | 'purged' | 'invalid'
 
 /**
  * Removes cached items, and the blobs that only they need. The record goes first, so that a crash leaves at worst a
  * blob without a record. Methods throw MirrorError `STORAGE_FULL` and `STORAGE_FAILED`.
  */
-export class ItemRemoval {
-  readonly #parts: ItemRemovalParts
+export class ItemRemover {
+  readonly #parts: ItemRemoverParts
 
-  constructor(parts: ItemRemovalParts) {
+  constructor(parts: ItemRemoverParts) {
     this.#parts = parts
   }
 
   /** Returns the freed bytes, or undefined if a pin keeps the item. */
-  removeFrom(version: LockedItems, item: CachedItem, reason: RemovalReason): Promise<number | undefined> {
+  removeFrom(version: LockedVersionItems, item: CachedItem, reason: ItemRemovalReason): Promise<number | undefined> {
     const { holds, pins } = this.#parts
     const deleteRecord = () => version.deleteItem(item.name)
     const remove = async (): Promise<number> => {
@@ -42,16 +42,16 @@ export class ItemRemoval {
   }
 
   /** Removes an item that was chosen without its lock, unless it was stored again since. Returns the freed bytes. */
-  async remove(item: CachedItem, reason: RemovalReason): Promise<number> {
+  async remove(item: CachedItem, reason: ItemRemovalReason): Promise<number> {
     const id = parseItemName(item.name)
     if (id === undefined) return 0
     using version = await this.#lock(id)
     const current = version.items.find(({ name }) => name === item.name) ?? item
-    return isSameItem(current, item) ? ((await this.removeFrom(version, item, reason)) ?? 0) : 0
+    return isSameCachedItem(current, item) ? ((await this.removeFrom(version, item, reason)) ?? 0) : 0
   }
 
   /** Removes the items of a version, or one platform. If no item remains, `forget` allows the version to change. */
-  async removeVersion(id: ItemVersion, reason: RemovalReason, { forget }: { forget: boolean }) {
+  async removeVersion(id: ItemVersion, reason: ItemRemovalReason, { forget }: { forget: boolean }) {
     using version = await this.#lock(id)
     const result = { removed: [] as string[], pinned: [] as string[], bytes: 0 }
     for (const item of version.items.filter(({ name }) => id.platform === undefined || name === formatItemName(id))) {
@@ -63,7 +63,7 @@ export class ItemRemoval {
     return { ...result, hasForgotten: isEmpty && (await version.clear({ forget })) }
   }
 
-  #lock(id: ItemVersion): Promise<LockedItems> {
-    return (this.#parts.itemRecords.find(({ kind }) => kind === id.kind) as ItemRecords).lock(id)
+  #lock(id: ItemVersion): Promise<LockedVersionItems> {
+    return (this.#parts.itemRecords.find(({ kind }) => kind === id.kind) as ItemRecordStore).lock(id)
   }
 }

@@ -4,7 +4,7 @@ const WORK_MS = 25
 const PAUSE_MS = 75
 
 /** Slows long background work down: after each 25 ms of work, the disk is left to others for 75 ms. */
-export class Pace {
+export class BackgroundThrottle {
   readonly #signal: AbortSignal
   #since = performance.now()
 

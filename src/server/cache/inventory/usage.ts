@@ -10,14 +10,14 @@ const SPARE_ENTRIES = 10_000
 const usedLineSchema = z.object({ used: z.array(z.tuple([z.string(), z.number(), z.number()])) })
 const forgottenLineSchema = z.object({ forgotten: z.array(z.string()) })
 
-export interface Use {
+export interface ItemUsage {
   /** Milliseconds since 1970; undefined if it was never used. */
   readonly lastUsedAt: number | undefined
   readonly hits: number
 }
 
 /** Is notified of each item that is served. */
-export interface UseObserver {
+export interface ItemUsageObserver {
   /**
    * Records that an item was served `hits` times (default 1). 0 means that a client received the item's URL and will
    * download it soon. Very cheap.
@@ -25,7 +25,7 @@ export interface UseObserver {
   touch(name: string, hits?: number): void
 }
 
-export interface UsageParts {
+export interface UsageTrackerParts {
   /** Saves the data for the next process. The caller closes it. */
   readonly journal: Journal
   readonly now: () => number
@@ -39,18 +39,18 @@ interface Entry {
   hits: number
 }
 
-const NEVER_USED: Use = { lastUsedAt: undefined, hits: 0 }
+const NEVER_USED: ItemUsage = { lastUsedAt: undefined, hits: 0 }
 
 /**
  * Tracks when each item was last used, and how often. The data is in memory and saved in batches, so a crash loses the
  * last few seconds. A failed write is logged once and retried.
  */
-export class Usage implements UseObserver {
+export class UsageTracker implements ItemUsageObserver {
   /** Called with each item that is not cached any more, before its use is forgotten. */
   readonly forgetListeners = new Set<(name: string) => void>()
   /** Called with the arguments of each `touch`. */
   readonly useListeners = new Set<(name: string, hits: number) => void>()
-  readonly #parts: UsageParts
+  readonly #parts: UsageTrackerParts
   readonly #entries = new Map<string, Entry>()
   readonly #changed = new Set<string>()
   readonly #forgotten = new Set<string>()
@@ -65,7 +65,7 @@ export class Usage implements UseObserver {
   #failing = false
   #closed = false
 
-  constructor(parts: UsageParts) {
+  constructor(parts: UsageTrackerParts) {
     this.#parts = parts
   }
 
@@ -117,7 +117,7 @@ export class Usage implements UseObserver {
   }
 
   /** How an item was used. */
-  of(name: string): Use {
+  of(name: string): ItemUsage {
     return this.#entries.get(name) ?? NEVER_USED
   }
 

@@ -3,8 +3,8 @@ import { redactInput } from '../../../base/redaction.ts'
 import {
   formatItemAddress,
   formatItemName,
-  parseFullAddress,
-  SYNTAX,
+  ITEM_ADDRESS_SYNTAX,
+  parseFullItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import {
@@ -25,11 +25,11 @@ export function parsePinnedItem(text: string): string {
     if (version !== undefined) throw invalidItemError(text, 'a git repository is pinned as a whole')
     return formatRepositoryAddress(parseRepositoryName(address))
   }
-  const item = parseFullAddress(address)
-  if (rest.length > 0 || (platform !== undefined && !SYNTAX[item.kind].hasPlatforms))
+  const item = parseFullItemAddress(address)
+  if (rest.length > 0 || (platform !== undefined && !ITEM_ADDRESS_SYNTAX[item.kind].hasPlatforms))
     throw invalidItemError(text, 'it has too many parts')
   if (version === undefined) return formatItemAddress(item)
-  const canonical = SYNTAX[item.kind].parseVersion(version)
+  const canonical = ITEM_ADDRESS_SYNTAX[item.kind].parseVersion(version)
   if (canonical === undefined) throw invalidItemError(text, `${JSON.stringify(version)} is not a version`)
   return formatItemName({
     ...item,
@@ -39,13 +39,13 @@ export function parsePinnedItem(text: string): string {
 }
 
 /** The key for comparing pins and items. Repository names that differ only in case share one copy. */
-export function pinKey(item: string): string {
+export function toPinKey(item: string): string {
   return isRepositoryName(item) ? item.toLowerCase() : item
 }
 
 /** The keys of all pins that protect an item: its name and every shorter form. */
-export function pinnableForms(item: string): string[] {
-  const parts = pinKey(item).split(' ')
+export function getCoveringPinKeys(item: string): string[] {
+  const parts = toPinKey(item).split(' ')
   return parts.map((_, index) => parts.slice(0, index + 1).join(' '))
 }
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parsePinnedItem, pinKey } from './pinned-item.ts'
+import { parsePinnedItem, toPinKey } from './pinned-item.ts'
 
 /**
  * The commit that a git ref had when it was warmed, as stored in pin sets and jobs. See the admin API's `WarmedGitRef`.
@@ -27,22 +27,22 @@ export const PinnedSet = z.object({
 export type PinnedSet = z.infer<typeof PinnedSet>
 
 /** Computes the contents of a set from the set that it replaces. It may be called again. */
-export type PinChange = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
+export type PinSetUpdater = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
 
 /**
  * If a ref has several entries, the last one wins. `now` is in milliseconds since 1970.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function createPinnedSet(name: string, contents: ReturnType<PinChange>, now: number): PinnedSet {
+export function createPinnedSet(name: string, contents: ReturnType<PinSetUpdater>, now: number): PinnedSet {
   const { incomplete } = contents
   const items = [...new Set(contents.items.map(parsePinnedItem))].sort()
-  const keys = new Set(items.map(pinKey))
+  const keys = new Set(items.map(toPinKey))
   const byRef = new Map(contents.refs?.map((each) => [`${each.repository} ${each.ref}`, each]))
-  const refs = [...byRef.values()].filter(({ repository }) => keys.has(pinKey(repository)))
+  const refs = [...byRef.values()].filter(({ repository }) => keys.has(toPinKey(repository)))
   const updatedAt = new Date(now).toISOString()
   return { name, updatedAt, items, ...(refs.length > 0 && { refs }), ...(incomplete !== undefined && { incomplete }) }
 }
 
-export function oldestFirst(refs: readonly PinnedRef[]): PinnedRef[] {
+export function sortRefsOldestFirst(refs: readonly PinnedRef[]): PinnedRef[] {
   return refs.toSorted((a, b) => (a.seenAt ?? '').localeCompare(b.seenAt ?? '', 'en'))
 }

@@ -1,15 +1,15 @@
 import { z } from 'zod'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { pinKey, pinnableForms } from './pinned-item.ts'
-import { createPinnedSet, oldestFirst, type PinChange, type PinnedRef, PinnedSet } from './pinned-set.ts'
+import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
+import { createPinnedSet, type PinnedRef, PinnedSet, type PinSetUpdater, sortRefsOldestFirst } from './pinned-set.ts'
 
 const pinSetRecordSchema = PinnedSet.omit({ name: true })
   .extend({ format: z.literal(1) })
   .transform(({ format: _, ...set }) => set)
 
-export interface PinnedSetsParts {
+export interface PinSetStoreParts {
   /** The records of this instance. Everything below `pins` belongs to this class. */
   readonly records: RecordStore
   readonly now: () => number
@@ -20,23 +20,23 @@ export interface PinnedSetsParts {
  * Stores pin sets in the state directory, and keeps them in memory. An item can be pinned before it is cached. (A
  * release whose files must not change is called frozen, not pinned.)
  */
-export class PinnedSets {
+export class PinSetStore {
   /** The names of the sets whose records are damaged, until they are replaced or deleted. */
   readonly unreadable = new Set<string>()
-  readonly #parts: PinnedSetsParts
+  readonly #parts: PinSetStoreParts
   readonly #sets = new Map<string, PinnedSet>()
   /** The names of the sets by pinned item. */
   readonly #setsByItem = new Map<string, Set<string>>()
-  readonly #serial = new SerialByKey()
+  readonly #serial = new KeyedMutex()
   readonly #removals = new Set<Promise<unknown>>()
 
-  private constructor(parts: PinnedSetsParts) {
+  private constructor(parts: PinSetStoreParts) {
     this.#parts = parts
   }
 
   /** Loads all sets. @throws MirrorError `STORAGE_FAILED` */
-  static async open(parts: PinnedSetsParts): Promise<PinnedSets> {
-    const sets = new PinnedSets(parts)
+  static async open(parts: PinSetStoreParts): Promise<PinSetStore> {
+    const sets = new PinSetStore(parts)
     for (const name of await parts.records.children(['pins'])) {
       const parsed = pinSetRecordSchema.safeParse(await parts.records.get(['pins', name]))
       if (parsed.success) sets.#addToIndex({ name, ...parsed.data })
@@ -60,7 +60,7 @@ export class PinnedSets {
    * Creates or replaces a set. Any of its items that is cached when this resolves stays cached.
    * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  async put(name: string, change: PinChange): Promise<PinnedSet> {
+  async put(name: string, change: PinSetUpdater): Promise<PinnedSet> {
     const create = () => createPinnedSet(name, change(this.get(name)), this.#parts.now())
     return await this.#serial.run(name, () => this.#write(create()))
   }
@@ -85,7 +85,7 @@ export class PinnedSets {
 
   /** True if a set has this item, its version or its address. */
   isPinned(item: string): boolean {
-    return pinnableForms(item).some((form) => this.#setsByItem.has(form))
+    return getCoveringPinKeys(item).some((form) => this.#setsByItem.has(form))
   }
 
   /**
@@ -101,14 +101,14 @@ export class PinnedSets {
 
   /** The names of the sets that protect this item, sorted. */
   setsOf(item: string): string[] {
-    const names = pinnableForms(item).flatMap((form) => [...(this.#setsByItem.get(form) ?? [])])
+    const names = getCoveringPinKeys(item).flatMap((form) => [...(this.#setsByItem.get(form) ?? [])])
     return [...new Set(names)].sort()
   }
 
   /** The refs of a repository that some sets record, oldest first. By default, all sets count. */
   refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): PinnedRef[] {
     const refs = sets.flatMap((name) => this.get(name)?.refs ?? [])
-    return oldestFirst(refs.filter((each) => each.repository === repository))
+    return sortRefsOldestFirst(refs.filter((each) => each.repository === repository))
   }
 
   async #write(set: PinnedSet): Promise<PinnedSet> {
@@ -122,7 +122,7 @@ export class PinnedSets {
 
   #addToIndex(set: PinnedSet): void {
     this.#sets.set(set.name, set)
-    for (const item of set.items.map(pinKey)) {
+    for (const item of set.items.map(toPinKey)) {
       const names = this.#setsByItem.get(item)
       if (names === undefined) this.#setsByItem.set(item, new Set([set.name]))
       else names.add(set.name)
@@ -130,7 +130,7 @@ export class PinnedSets {
   }
 
   #removeFromIndex(name: string): void {
-    for (const item of this.#sets.get(name)?.items.map(pinKey) ?? []) {
+    for (const item of this.#sets.get(name)?.items.map(toPinKey) ?? []) {
       const names = this.#setsByItem.get(item)
       names?.delete(name)
       if (names?.size === 0) this.#setsByItem.delete(item)

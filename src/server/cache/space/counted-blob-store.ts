@@ -1,24 +1,24 @@
 import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from '../../store/blob-store.ts'
-import { sha256 } from '../../store/digest.ts'
-import { WrappedIncomingBlob } from '../../store/wrapped-incoming-blob.ts'
-import type { SpaceLedger } from './space-ledger.ts'
-import type { SpaceReservation } from './space-reservation.ts'
-import { StoredBytes } from './stored-bytes.ts'
+import { sha256Hex } from '../../store/digest.ts'
+import { IncomingBlobDecorator } from '../../store/wrapped-incoming-blob.ts'
+import type { DiskSpaceLedger } from './space-ledger.ts'
+import type { DiskSpaceReservation } from './space-reservation.ts'
+import { StoredBytesCounter } from './stored-bytes.ts'
 
 /**
  * A blob store that tracks its total size, and reserves space in a `DiskSpaceLedger` for each new blob. Only `put`
  * needs no reservation: it stores small verification files, without which nothing could be recorded.
  */
-export class CountedBlobStore implements BlobStore {
-  readonly stored: StoredBytes
+export class SpaceTrackingBlobStore implements BlobStore {
+  readonly stored: StoredBytesCounter
   readonly #inner: BlobStore
-  readonly #ledger: SpaceLedger
+  readonly #ledger: DiskSpaceLedger
 
   /** `onChange` is called after every change of the sum. */
-  constructor(inner: BlobStore, ledger: SpaceLedger, onChange: () => void = () => undefined) {
+  constructor(inner: BlobStore, ledger: DiskSpaceLedger, onChange: () => void = () => undefined) {
     this.#inner = inner
     this.#ledger = ledger
-    this.stored = new StoredBytes(inner, () => {
+    this.stored = new StoredBytesCounter(inner, () => {
       const { diskBytes, sum, isMeasured } = this.stored
       ledger.setUsed(diskBytes ?? sum.diskBytes, { isWhole: diskBytes !== undefined, isExact: isMeasured })
       onChange()
@@ -42,7 +42,7 @@ export class CountedBlobStore implements BlobStore {
     return reservation && (await this.#create(reservation))
   }
 
-  async #create(reservation: SpaceReservation): Promise<IncomingBlob> {
+  async #create(reservation: DiskSpaceReservation): Promise<IncomingBlob> {
     using stack = new DisposableStack()
     stack.use(reservation)
     const incoming = await this.#inner.create()
@@ -51,7 +51,7 @@ export class CountedBlobStore implements BlobStore {
   }
 
   put(bytes: Uint8Array): Promise<BlobStat> {
-    return this.stored.change(sha256(bytes), () => this.#inner.put(bytes))
+    return this.stored.change(sha256Hex(bytes), () => this.#inner.put(bytes))
   }
 
   stat(digest: string): Promise<BlobStat | undefined> {
@@ -83,11 +83,11 @@ export class CountedBlobStore implements BlobStore {
   }
 }
 
-class SpaceTrackingIncomingBlob extends WrappedIncomingBlob {
-  readonly #reservation: SpaceReservation
-  readonly #stored: StoredBytes
+class SpaceTrackingIncomingBlob extends IncomingBlobDecorator {
+  readonly #reservation: DiskSpaceReservation
+  readonly #stored: StoredBytesCounter
 
-  constructor(inner: IncomingBlob, parts: { reservation: SpaceReservation; stored: StoredBytes }) {
+  constructor(inner: IncomingBlob, parts: { reservation: DiskSpaceReservation; stored: StoredBytesCounter }) {
     super(inner)
     this.#reservation = parts.reservation
     this.#stored = parts.stored

@@ -1,6 +1,6 @@
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
-import type { SpaceLedger } from './space-ledger.ts'
-import type { SpaceReservation } from './space-reservation.ts'
+import type { DiskSpaceLedger } from './space-ledger.ts'
+import type { DiskSpaceReservation } from './space-reservation.ts'
 
 const MEASURE_EVERY_MS = 500
 
@@ -10,7 +10,7 @@ interface Workspace extends AsyncDisposable {
   run<T>(work: () => Promise<T>): Promise<T>
 }
 
-export interface Workspaces {
+export interface TempWorkspaceProvider {
   create(): Promise<Workspace>
 }
 
@@ -19,11 +19,11 @@ export interface Workspaces {
  * start. Their directory is measured while they run, and eviction makes up for its size. The module limits bound that
  * size.
  */
-export class CountedWorkspaces implements Workspaces {
-  readonly #inner: Workspaces
-  readonly #ledger: SpaceLedger
+export class SpaceTrackingWorkspaces implements TempWorkspaceProvider {
+  readonly #inner: TempWorkspaceProvider
+  readonly #ledger: DiskSpaceLedger
 
-  constructor(inner: Workspaces, ledger: SpaceLedger) {
+  constructor(inner: TempWorkspaceProvider, ledger: DiskSpaceLedger) {
     this.#inner = inner
     this.#ledger = ledger
   }
@@ -40,11 +40,11 @@ export class CountedWorkspaces implements Workspaces {
 
 class SpaceTrackingWorkspace implements Workspace {
   readonly #inner: Workspace
-  readonly #reservation: SpaceReservation
+  readonly #reservation: DiskSpaceReservation
   readonly #timer: NodeJS.Timeout
   #measuring = false
 
-  constructor(inner: Workspace, reservation: SpaceReservation) {
+  constructor(inner: Workspace, reservation: DiskSpaceReservation) {
     this.#inner = inner
     this.#reservation = reservation
     this.#timer = setInterval(() => void this.#measure(), MEASURE_EVERY_MS)

@@ -1,23 +1,23 @@
 import { z } from 'zod'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
-import { isDigest } from '../../store/digest.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
+import { isSha256Hex } from '../../store/digest.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import type { CountedBlobStore } from './counted-blob-store.ts'
-import type { SpareBlobs } from './eviction-sources.ts'
+import type { SpaceTrackingBlobStore } from './counted-blob-store.ts'
+import type { SpareSpaceBlobs } from './eviction-sources.ts'
 
 const DIRECTORY = 'derived'
 /** A derived blob must be idle this long before another can evict it, or they could keep evicting each other. */
 const IDLE_MS = 3_600_000
 
-const derivedRecordSchema = z.object({ digest: z.string().refine(isDigest), size: z.number() })
+const derivedRecordSchema = z.object({ digest: z.string().refine(isSha256Hex), size: z.number() })
 type Derived = z.infer<typeof derivedRecordSchema> & { usedAt: number }
 
-export interface DerivedBlobsParts {
+export interface DerivedBlobCacheParts {
   readonly records: RecordStore
-  readonly blobs: CountedBlobStore
-  readonly holds: BlobHolds
+  readonly blobs: SpaceTrackingBlobStore
+  readonly holds: BlobHoldTracker
   /** False until it is known which blobs the cached items need. */
   readonly mayDelete: () => boolean
   readonly deleteQuarantined: (digest: string) => Promise<unknown>
@@ -29,15 +29,15 @@ export interface DerivedBlobsParts {
  * Blobs that can be rebuilt from an original blob, by the digest of that original. They take only spare space. They are
  * not items, so nothing lists, exports or shares them. Methods throw MirrorError `STORAGE_*`.
  */
-export class DerivedBlobs implements SpareBlobs {
-  readonly #parts: DerivedBlobsParts
+export class DerivedBlobCache implements SpareSpaceBlobs {
+  readonly #parts: DerivedBlobCacheParts
   readonly #known = new Map<string, Derived>()
   /** The sizes of deleted blobs that clients may still be reading, by their own digests. */
   readonly #deleted = new Map<string, number>()
   readonly #writing = new Map<string, AbortController>()
-  readonly #locks = new SerialByKey()
+  readonly #locks = new KeyedMutex()
 
-  constructor(parts: DerivedBlobsParts) {
+  constructor(parts: DerivedBlobCacheParts) {
     this.#parts = parts
   }
 

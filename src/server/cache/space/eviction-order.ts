@@ -10,7 +10,7 @@ export interface EvictionCandidate {
   readonly usedAt: number
 }
 
-export interface Survey {
+export interface EvictionScan {
   /** Least recently used first. The list may be truncated. */
   readonly candidates: EvictionCandidate[]
   /** True if more could be evicted once it is no longer in use. */
@@ -20,7 +20,7 @@ export interface Survey {
 }
 
 /** The information about items that a scan needs. */
-export interface SurveyRules {
+export interface EvictionScanRules {
   /** All items that share the blob of this one. */
   ownersOf(item: CachedItem): readonly CachedItem[]
   lastUsed(item: CachedItem): number
@@ -37,7 +37,10 @@ const ITEMS_PER_TICK = 1_000
  * Finds the least recently used blobs. A blob that several items share counts once. It has the latest use of those
  * items, and is pinned if any of them is.
  */
-export async function survey(items: readonly CachedItem[], rules: SurveyRules): Promise<Survey> {
+export async function findEvictionCandidates(
+  items: readonly CachedItem[],
+  rules: EvictionScanRules,
+): Promise<EvictionScan> {
   let candidates: EvictionCandidate[] = []
   let isBusy = false
   let pinned = 0

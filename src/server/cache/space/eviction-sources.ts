@@ -1,5 +1,5 @@
 /** Sizes are in bytes. */
-export interface Eviction {
+export interface EvictionResult {
   /** Zero if nothing can be evicted now. */
   readonly freed: number
   /** True if something may be evicted later: it is in use now, or not loaded yet. */
@@ -14,10 +14,10 @@ export interface Eviction {
  * Evicts at least one item, and more as needed to free `bytes`. `urgent` means that a download is waiting.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export type Evict = (options: { urgent: boolean; bytes: number }) => Promise<Eviction>
+export type EvictFunction = (options: { urgent: boolean; bytes: number }) => Promise<EvictionResult>
 
 /** Ways to free space apart from archives. Each evicts one thing, and returns its bytes, or 0. */
-export interface OtherEvictions {
+export interface NonArchiveEvictors {
   /** Before archives are evicted. */
   readonly first: () => Promise<number>
   /** If no archive can be evicted. */
@@ -25,7 +25,7 @@ export interface OtherEvictions {
 }
 
 /** Blobs that only use space that nothing else needs. */
-export interface SpareBlobs {
+export interface SpareSpaceBlobs {
   /** The bytes of evicted blobs that the disk frees as soon as their readers have finished. */
   readonly almostFree: number
   /** Evicts one, even if it is being read. Returns its bytes, or 0. */
@@ -40,13 +40,13 @@ interface TrimOptions {
 
 /** Where space can be freed, and in which order. Until the sources are set, nothing can be evicted. */
 export class EvictionSources {
-  archives: Evict = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
-  others: OtherEvictions | undefined
-  spare: SpareBlobs | undefined
+  archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
+  others: NonArchiveEvictors | undefined
+  spare: SpareSpaceBlobs | undefined
   #isTrimming = false
 
   /** Evicts from the first source that has something to evict. */
-  readonly evict: Evict = async (options) => {
+  readonly evict: EvictFunction = async (options) => {
     const { others, spare } = this
     const freed = spare && (await spare.evict())
     if (freed) return { freed, mayFreeMore: true, pinned: 0 }

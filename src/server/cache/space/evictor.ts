@@ -1,15 +1,15 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import type { Log } from '../../../base/log.ts'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
-import { blobsOf, type CachedItem } from '../inventory/cached-item.ts'
-import type { Inventory } from '../inventory/inventory.ts'
-import type { ItemRemoval } from '../inventory/item-removal.ts'
-import type { SpaceObserver } from '../observer.ts'
-import type { PinnedSets } from '../pins/pinned-sets.ts'
-import { type EvictionCandidate, type Survey, survey } from './eviction-order.ts'
-import type { Eviction } from './eviction-sources.ts'
-import type { OrphanSweep } from './orphan-sweep.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
+import { type CachedItem, getItemBlobs } from '../inventory/cached-item.ts'
+import type { CacheInventory } from '../inventory/inventory.ts'
+import type { ItemRemover } from '../inventory/item-removal.ts'
+import type { DiskSpaceObserver } from '../observer.ts'
+import type { PinSetStore } from '../pins/pinned-sets.ts'
+import { type EvictionCandidate, type EvictionScan, findEvictionCandidates } from './eviction-order.ts'
+import type { EvictionResult } from './eviction-sources.ts'
+import type { OrphanBlobSweeper } from './orphan-sweep.ts'
 
 /** Time between two searches for orphans. The first one is at the first eviction. */
 const SWEEP_EVERY_MS = 6 * 3_600_000
@@ -19,20 +19,20 @@ const BACKOFF_FACTOR = 10
 const MAX_BATCH_SIZE = 8
 
 /** When items were used last. Milliseconds since 1970. */
-export interface UsageTimes {
+export interface LastUsedTimes {
   /** False until the times from before the start are loaded. */
   readonly isLoaded: boolean
   of(name: string): { readonly lastUsedAt: number | undefined }
 }
 
-export interface EvictorParts {
-  readonly inventory: Pick<Inventory, 'all' | 'ownersOf' | 'isComplete' | 'whenReconciled'>
-  readonly usage: UsageTimes
-  readonly pins: Pick<PinnedSets, 'isPinned'>
-  readonly removal: Pick<ItemRemoval, 'remove'>
-  readonly orphans: Pick<OrphanSweep, 'run'>
-  readonly holds: BlobHolds
-  readonly observer: Pick<SpaceObserver, 'evicted'>
+export interface CacheEvictorParts {
+  readonly inventory: Pick<CacheInventory, 'all' | 'ownersOf' | 'isComplete' | 'whenReconciled'>
+  readonly usage: LastUsedTimes
+  readonly pins: Pick<PinSetStore, 'isPinned'>
+  readonly removal: Pick<ItemRemover, 'remove'>
+  readonly orphans: Pick<OrphanBlobSweeper, 'run'>
+  readonly holds: BlobHoldTracker
+  readonly observer: Pick<DiskSpaceObserver, 'evicted'>
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -42,15 +42,15 @@ export interface EvictorParts {
  * being read or being stored are never evicted, but slow clients are disconnected if a download is waiting for space.
  * Release records stay, so an archive that is fetched again must have the same digest.
  */
-export class Evictor {
-  readonly #parts: EvictorParts
+export class CacheEvictor {
+  readonly #parts: CacheEvictorParts
   readonly #mutex = new ConcurrencyLimit(1)
-  #lastScan: Survey = { candidates: [], isBusy: false, pinned: 0 }
+  #lastScan: EvictionScan = { candidates: [], isBusy: false, pinned: 0 }
   #nextScanAt = Number.NEGATIVE_INFINITY
   #sweptAt = Number.NEGATIVE_INFINITY
   #isReconciled = false
 
-  constructor(parts: EvictorParts) {
+  constructor(parts: CacheEvictorParts) {
     this.#parts = parts
     const { inventory, shutdown } = parts
     inventory.whenReconciled(shutdown).then(
@@ -64,7 +64,7 @@ export class Evictor {
   /**
    * Evicts at least one archive, and some more if they are smaller than `bytes`; or all orphans. Failures are logged.
    */
-  async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<Eviction> {
+  async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<EvictionResult> {
     const swept = urgent ? 0 : await this.#sweep()
     // Until all usage times are loaded, this could evict the most recently used item.
     if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
@@ -110,7 +110,7 @@ export class Evictor {
   async #scan(): Promise<void> {
     const { inventory, usage, pins } = this.#parts
     const began = performance.now()
-    this.#lastScan = await survey(inventory.all(), {
+    this.#lastScan = await findEvictionCandidates(inventory.all(), {
       ownersOf: (item) => inventory.ownersOf(item.digest),
       lastUsed: (item) => usage.of(item.name).lastUsedAt ?? item.cachedAt,
       isPinned: (item) => pins.isPinned(item.name),
@@ -154,7 +154,7 @@ export class Evictor {
   }
 
   #isBusy(item: CachedItem): boolean {
-    return [...blobsOf(item)].some((digest) => this.#parts.holds.isHeld(digest))
+    return [...getItemBlobs(item)].some((digest) => this.#parts.holds.isHeld(digest))
   }
 }
 

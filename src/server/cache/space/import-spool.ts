@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import prettyBytes from 'pretty-bytes'
 import { MirrorError } from '../../../base/errors.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
-import type { Workspaces } from './counted-workspaces.ts'
-import type { SpaceLedger } from './space-ledger.ts'
-import { waterMark } from './space-limits.ts'
+import type { TempWorkspaceProvider } from './counted-workspaces.ts'
+import type { DiskSpaceLedger } from './space-ledger.ts'
+import { getWaterMarkLimits } from './space-limits.ts'
 
 const READ_BYTES = 256 * 1024
 /** The free space is measured again after this many bytes. */
@@ -13,10 +13,10 @@ const STEP_BYTES = 1_000_000
 /** Stays free in any case, for records and the audit log. */
 const MARGIN_BYTES = 16_000_000
 
-export interface SpoolParts {
+export interface ImportSpoolParts {
   /** These workspaces must not reserve space, because that would cause evictions. */
-  readonly workspaces: Workspaces
-  readonly ledger: SpaceLedger
+  readonly workspaces: TempWorkspaceProvider
+  readonly ledger: DiskSpaceLedger
   /**
    * True in a fleet, whose bucket has every evicted item. Elsewhere, a file that is not verified yet must not displace
    * anything.
@@ -25,7 +25,7 @@ export interface SpoolParts {
 }
 
 /** A private copy of an import. Disposing of it frees its space. */
-export interface Spool extends AsyncDisposable {
+export interface ImportSpool extends AsyncDisposable {
   /** Reads the copy from its start. @throws MirrorError `STORAGE_FAILED`; the reason of the signal */
   readonly read: () => AsyncIterable<Uint8Array>
 }
@@ -36,9 +36,9 @@ export interface Spool extends AsyncDisposable {
  */
 export async function spoolImport(
   bytes: AsyncIterable<Uint8Array>,
-  { workspaces, ledger, mayEvict }: SpoolParts,
+  { workspaces, ledger, mayEvict }: ImportSpoolParts,
   signal: AbortSignal,
-): Promise<Spool> {
+): Promise<ImportSpool> {
   await using opened = new AsyncDisposableStack()
   const reservation = mayEvict ? opened.use(await ledger.reserve(signal)) : undefined
   const workspace = opened.use(await workspaces.create())
@@ -46,7 +46,7 @@ export async function spoolImport(
   const file = opened.use(await workspace.run(() => open(path, 'wx+', 0o600)))
   // Without a name, no other process can open the file, and even a crash frees its space at once.
   await workspace.run(() => rm(path))
-  const evictsBelow = mayEvict ? undefined : waterMark(ledger.limits, 'high').minFree
+  const evictsBelow = mayEvict ? undefined : getWaterMarkLimits(ledger.limits, 'high').minFree
   const keepFree = (evictsBelow ?? 0) + MARGIN_BYTES
   let [size, checkedUpTo] = [0, 0]
   for await (const chunk of bytes) {

@@ -1,22 +1,22 @@
 import type { Log } from '../../../base/log.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { Inventory } from '../inventory/inventory.ts'
-import type { SpaceObserver } from '../observer.ts'
+import type { CacheInventory } from '../inventory/inventory.ts'
+import type { DiskSpaceObserver } from '../observer.ts'
 
-export interface OrphanSweepParts {
-  readonly inventory: Pick<Inventory, 'whenReconciled'>
+export interface OrphanBlobSweeperParts {
+  readonly inventory: Pick<CacheInventory, 'whenReconciled'>
   readonly blobs: Pick<BlobStore, 'list'>
-  readonly holds: BlobHolds
-  readonly observer: Pick<SpaceObserver, 'evicted'>
+  readonly holds: BlobHoldTracker
+  readonly observer: Pick<DiskSpaceObserver, 'evicted'>
   readonly log: Log
 }
 
 /** Deletes blobs that no record names: those that a crash has left, and the checksums of replaced releases. */
-export class OrphanSweep {
-  readonly #parts: OrphanSweepParts
+export class OrphanBlobSweeper {
+  readonly #parts: OrphanBlobSweeperParts
 
-  constructor(parts: OrphanSweepParts) {
+  constructor(parts: OrphanBlobSweeperParts) {
     this.#parts = parts
   }
 

@@ -1,13 +1,29 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../../base/errors.ts'
-import { type Evict, EvictionSources, type OtherEvictions, type SpareBlobs } from './eviction-sources.ts'
-import { archiveLimits, excess, type SpaceLimits, type SpaceUse, waterMark } from './space-limits.ts'
-import { SpaceQueue, type SpaceRequest } from './space-queue.ts'
-import { noSpace, tooLarge, tooLargeForDisk } from './space-refusal.ts'
-import { inBlocks, type ReservationLedger, SpaceReservation, type Step } from './space-reservation.ts'
+import {
+  type EvictFunction,
+  EvictionSources,
+  type NonArchiveEvictors,
+  type SpareSpaceBlobs,
+} from './eviction-sources.ts'
+import {
+  type DiskSpaceLimits,
+  type DiskSpaceUsage,
+  getArchiveSpaceLimits,
+  getBytesOverLimit,
+  getWaterMarkLimits,
+} from './space-limits.ts'
+import { type DiskSpaceRequest, DiskSpaceRequestQueue } from './space-queue.ts'
+import { cacheFullError, tooLargeForCacheError, tooLargeForDiskError } from './space-refusal.ts'
+import {
+  DiskSpaceReservation,
+  type ReservationIncrement,
+  type ReservationLedger,
+  roundUpToDiskBlocks,
+} from './space-reservation.ts'
 
-export interface SpaceLedgerParts {
-  readonly limits: SpaceLimits
+export interface DiskSpaceLedgerParts {
+  readonly limits: DiskSpaceLimits
   /** Free bytes of the disk. @throws MirrorError `STORAGE_FAILED` */
   readonly diskFree: () => Promise<number>
   /** Rejects all waiting requests. */
@@ -34,28 +50,28 @@ const DISK_POLL_MS = 500
  * otherwise deadlock. The excess is therefore at most one archive.
  * At 95% of the limit, eviction runs in the background until usage is down to 90%.
  */
-export class SpaceLedger implements ReservationLedger {
-  readonly limits: SpaceLimits
-  readonly #parts: SpaceLedgerParts
-  readonly #queue = new SpaceQueue()
+export class DiskSpaceLedger implements ReservationLedger {
+  readonly limits: DiskSpaceLimits
+  readonly #parts: DiskSpaceLedgerParts
+  readonly #queue = new DiskSpaceRequestQueue()
   readonly #sources = new EvictionSources()
   /** The part of `#usage.used` that git repositories take. */
   #repositoryBytes = 0
-  #usage: SpaceUse = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
+  #usage: DiskSpaceUsage = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
   #measured = Promise.withResolvers<void>()
   #isKnown = false
   #isMeasured = false
   #createdCount = 0
   #openCount = 0
   /** The one reservation that may exceed the limit. */
-  #overLimit: SpaceReservation | undefined
+  #overLimit: DiskSpaceReservation | undefined
   #progressAt = performance.now()
   /** When something was last seen that may free space later. */
   #mayFreeMoreAt = Number.NEGATIVE_INFINITY
   #changes = Promise.withResolvers<void>()
   #serving = false
 
-  constructor(parts: SpaceLedgerParts) {
+  constructor(parts: DiskSpaceLedgerParts) {
     this.#parts = parts
     this.limits = parts.limits
     const { shutdown } = parts
@@ -78,14 +94,14 @@ export class SpaceLedger implements ReservationLedger {
   }
 
   /** Sets the eviction function, and the blobs that are evicted before all others. */
-  setEvictor(evict: Evict, spare?: SpareBlobs): void {
+  setEvictor(evict: EvictFunction, spare?: SpareSpaceBlobs): void {
     this.#sources.spare = spare
     this.#sources.archives = evict
     this.reevaluate()
   }
 
   /** Sets further ways to make space. */
-  setOtherEvictors(others: OtherEvictions): void {
+  setOtherEvictors(others: NonArchiveEvictors): void {
     this.#sources.others = others
   }
 
@@ -115,8 +131,8 @@ export class SpaceLedger implements ReservationLedger {
    * Waits for space, and makes an initial reservation. The caller disposes of it.
    * @throws MirrorError `STORAGE_FULL`; the reason of the signal
    */
-  async reserve(signal?: AbortSignal): Promise<SpaceReservation> {
-    const reservation = new SpaceReservation(this, this.#createdCount)
+  async reserve(signal?: AbortSignal): Promise<DiskSpaceReservation> {
+    const reservation = new DiskSpaceReservation(this, this.#createdCount)
     this.#createdCount += 1
     this.#openCount += 1
     try {
@@ -132,13 +148,13 @@ export class SpaceLedger implements ReservationLedger {
    * Reserves space only if that causes no eviction, and the disk has at least twice that much free.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async reserveSpare(size: number): Promise<SpaceReservation | undefined> {
-    const bytes = inBlocks(size)
+  async reserveSpare(size: number): Promise<DiskSpaceReservation | undefined> {
+    const bytes = roundUpToDiskBlocks(size)
     await this.#refresh()
     const free = await this.diskFree()
     const isKnown = this.#isKnown || this.limits.maxSize === undefined
     if (!isKnown || this.#queue.size > 0 || free < 2 * bytes || this.#isAboveHighMark(bytes)) return undefined
-    const reservation = new SpaceReservation(this, this.#createdCount++)
+    const reservation = new DiskSpaceReservation(this, this.#createdCount++)
     this.#openCount += 1
     reservation.add(bytes)
     return reservation
@@ -160,12 +176,16 @@ export class SpaceLedger implements ReservationLedger {
     this.reevaluate()
   }
 
-  async grow(reservation: SpaceReservation, { least, wanted }: Step, signal?: AbortSignal): Promise<void> {
+  async grow(
+    reservation: DiskSpaceReservation,
+    { least, wanted }: ReservationIncrement,
+    signal?: AbortSignal,
+  ): Promise<void> {
     const { maxSize, minFree } = this.limits
     this.#parts.shutdown.throwIfAborted()
     signal?.throwIfAborted()
     const most = (maxSize ?? Number.POSITIVE_INFINITY) - reservation.bytes
-    if (maxSize !== undefined && least > most) throw this.#countRejection(tooLarge(maxSize))
+    if (maxSize !== undefined && least > most) throw this.#countRejection(tooLargeForCacheError(maxSize))
     const bytes = Math.min(wanted, most)
     const goesFirst = reservation === this.#overLimit
     const request = {
@@ -192,10 +212,10 @@ export class SpaceLedger implements ReservationLedger {
 
   async assertPossible(bytes: number): Promise<void> {
     const { maxSize, minFree } = this.limits
-    if (maxSize !== undefined && bytes > maxSize) throw this.#countRejection(tooLarge(maxSize, bytes))
+    if (maxSize !== undefined && bytes > maxSize) throw this.#countRejection(tooLargeForCacheError(maxSize, bytes))
     if (minFree === undefined || this.used === undefined) return
     if (bytes > (await this.diskFree()) + this.used - minFree)
-      throw this.#countRejection(tooLargeForDisk(minFree, bytes))
+      throw this.#countRejection(tooLargeForDiskError(minFree, bytes))
   }
 
   change(reserved: number, unwritten: number): void {
@@ -204,7 +224,7 @@ export class SpaceLedger implements ReservationLedger {
     if (reserved > 0) this.reevaluate()
   }
 
-  close(reservation: SpaceReservation): void {
+  close(reservation: DiskSpaceReservation): void {
     this.#openCount -= 1
     if (this.#overLimit === reservation) this.#overLimit = undefined
     this.#progressAt = performance.now()
@@ -217,15 +237,15 @@ export class SpaceLedger implements ReservationLedger {
     this.#usage = { ...this.#usage, free }
   }
 
-  #fits({ bytes }: SpaceRequest): boolean {
-    return excess(archiveLimits(this.limits), this.#usage, bytes) <= 0
+  #fits({ bytes }: DiskSpaceRequest): boolean {
+    return getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, bytes) <= 0
   }
 
   #isAboveHighMark(more = 0): boolean {
-    return excess(waterMark(this.limits, 'high'), this.#usage, more) > 0
+    return getBytesOverLimit(getWaterMarkLimits(this.limits, 'high'), this.#usage, more) > 0
   }
 
-  #grant(request: SpaceRequest): void {
+  #grant(request: DiskSpaceRequest): void {
     this.#progressAt = performance.now()
     this.#queue.remove(request)
     this.#queue.resetFreed()
@@ -250,7 +270,7 @@ export class SpaceLedger implements ReservationLedger {
     await this.#trim()
   }
 
-  async #serveHead(head: SpaceRequest): Promise<void> {
+  async #serveHead(head: DiskSpaceRequest): Promise<void> {
     this.#changes = Promise.withResolvers<void>()
     const { promise: changed } = this.#changes
     await this.#refresh()
@@ -263,14 +283,14 @@ export class SpaceLedger implements ReservationLedger {
     head.freed += Math.max(freed, usedBefore - this.#usage.used)
     if (head !== this.#queue.head) return
     // A request only has to free its own size, even if `maxSize` is still exceeded.
-    const leavesFree = excess({ ...this.limits, maxSize: undefined }, this.#usage, head.bytes) <= 0
+    const leavesFree = getBytesOverLimit({ ...this.limits, maxSize: undefined }, this.#usage, head.bytes) <= 0
     if (head.freed >= head.bytes && leavesFree) return this.#grant(head)
     if (freed > 0) return
     if (this.#mayExceedLimit(head)) {
       this.#overLimit = head.reservation
       return this.#grant(head)
     }
-    const full = noSpace(this.limits, this.#usage, pinned)
+    const full = cacheFullError(this.limits, this.#usage, pinned)
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
     this.#queue.reject(
@@ -284,15 +304,15 @@ export class SpaceLedger implements ReservationLedger {
   /**
    * One reservation may exceed the limit if the others together stay within it. It keeps that right until it closes.
    */
-  #mayExceedLimit({ reservation }: SpaceRequest): boolean {
+  #mayExceedLimit({ reservation }: DiskSpaceRequest): boolean {
     if (this.#overLimit !== undefined) return this.#overLimit === reservation
     const { bytes, written } = reservation
     const { used, reserved, unwritten, free } = this.#usage
     const others = { used, reserved: reserved - bytes, unwritten: unwritten - (bytes - written), free: free + written }
-    return excess(archiveLimits(this.limits), others, 0) <= 0
+    return getBytesOverLimit(getArchiveSpaceLimits(this.limits), others, 0) <= 0
   }
 
-  #hasTimedOut({ since }: SpaceRequest): boolean {
+  #hasTimedOut({ since }: DiskSpaceRequest): boolean {
     const now = performance.now()
     const idleSince = Math.max(since, this.#progressAt)
     if (now - idleSince >= NO_PROGRESS_TIMEOUT_MS || now - since >= MAX_WAIT_MS) return true
@@ -305,7 +325,7 @@ export class SpaceLedger implements ReservationLedger {
     await this.#sources.trim({
       excess: async (mark) => {
         await this.#refresh()
-        return excess(waterMark(this.limits, mark), this.#usage, 0)
+        return getBytesOverLimit(getWaterMarkLimits(this.limits, mark), this.#usage, 0)
       },
       // Trimming resumes once the waiting requests are served.
       mayContinue: () => this.#queue.size === 0 && !this.#parts.shutdown.aborted,

@@ -1,5 +1,5 @@
 /** Limits of disk usage, in bytes; undefined for no limit. */
-export interface SpaceLimits {
+export interface DiskSpaceLimits {
   /** The most that stored blobs and running downloads may take. */
   readonly maxSize: number | undefined
   /** What must stay free on the disk. */
@@ -7,7 +7,7 @@ export interface SpaceLimits {
 }
 
 /** Disk usage, in bytes. */
-export interface SpaceUse {
+export interface DiskSpaceUsage {
   /** Disk blocks of all stored blobs. */
   readonly used: number
   /** Reserved by downloads, whether written yet or not. */
@@ -28,14 +28,14 @@ const VERIFICATION_FILES_FRACTION = 0.01
 const MAX_VERIFICATION_FILES_BYTES = 16 * 1024 * 1024
 
 /** By how many bytes `more` would exceed a limit; zero or less if it fits. */
-export function excess({ maxSize, minFree }: SpaceLimits, use: SpaceUse, more: number): number {
+export function getBytesOverLimit({ maxSize, minFree }: DiskSpaceLimits, use: DiskSpaceUsage, more: number): number {
   const size = maxSize === undefined ? -Infinity : use.used + use.reserved + more - maxSize
   const disk = minFree === undefined ? -Infinity : minFree - (use.free - use.unwritten - more)
   return Math.max(size, disk)
 }
 
 /** The `high` or `low` water marks of the limits. */
-export function waterMark({ maxSize, minFree }: SpaceLimits, mark: 'high' | 'low'): SpaceLimits {
+export function getWaterMarkLimits({ maxSize, minFree }: DiskSpaceLimits, mark: 'high' | 'low'): DiskSpaceLimits {
   const part = mark === 'high' ? HIGH_WATER_MARK : LOW_WATER_MARK
   return {
     maxSize: maxSize === undefined ? undefined : Math.round(maxSize * part),
@@ -44,7 +44,7 @@ export function waterMark({ maxSize, minFree }: SpaceLimits, mark: 'high' | 'low
 }
 
 /** The limits for archives, without the space that is set aside for verification files. */
-export function archiveLimits({ maxSize, minFree }: SpaceLimits): SpaceLimits {
+export function getArchiveSpaceLimits({ maxSize, minFree }: DiskSpaceLimits): DiskSpaceLimits {
   if (maxSize === undefined) return { maxSize, minFree }
   return {
     maxSize: maxSize - Math.min(Math.round(maxSize * VERIFICATION_FILES_FRACTION), MAX_VERIFICATION_FILES_BYTES),

@@ -1,7 +1,7 @@
-import type { SpaceReservation } from './space-reservation.ts'
+import type { DiskSpaceReservation } from './space-reservation.ts'
 
-export interface SpaceRequest extends PromiseWithResolvers<void> {
-  readonly reservation: SpaceReservation
+export interface DiskSpaceRequest extends PromiseWithResolvers<void> {
+  readonly reservation: DiskSpaceReservation
   readonly bytes: number
   /** Milliseconds of `performance.now()`. */
   readonly since: number
@@ -12,27 +12,27 @@ export interface SpaceRequest extends PromiseWithResolvers<void> {
 }
 
 /** Requests that wait for space. Those of the oldest reservation come first, so that it finishes first. */
-export class SpaceQueue {
-  readonly #requests: SpaceRequest[] = []
+export class DiskSpaceRequestQueue {
+  readonly #requests: DiskSpaceRequest[] = []
 
   get size(): number {
     return this.#requests.length
   }
 
-  get head(): SpaceRequest | undefined {
+  get head(): DiskSpaceRequest | undefined {
     return this.#requests[0]
   }
 
   /** Adds a request in order. */
-  add(request: SpaceRequest): void {
-    const isBefore = (other: SpaceRequest): boolean =>
+  add(request: DiskSpaceRequest): void {
+    const isBefore = (other: DiskSpaceRequest): boolean =>
       request.goesFirst || (!other.goesFirst && request.reservation.sequence < other.reservation.sequence)
     const index = this.#requests.findIndex(isBefore)
     this.#requests.splice(index === -1 ? this.size : index, 0, request)
   }
 
   /** Does nothing if it is not in the queue. */
-  remove(request: SpaceRequest): void {
+  remove(request: DiskSpaceRequest): void {
     const index = this.#requests.indexOf(request)
     if (index !== -1) this.#requests.splice(index, 1)
   }
@@ -43,7 +43,7 @@ export class SpaceQueue {
   }
 
   /** Removes and rejects all requests that match. Calls `onRejected` for each. */
-  reject(reason: unknown, matches: (request: SpaceRequest) => boolean = () => true, onRejected?: () => void): void {
+  reject(reason: unknown, matches: (request: DiskSpaceRequest) => boolean = () => true, onRejected?: () => void): void {
     for (const request of this.#requests.filter(matches)) {
       this.remove(request)
       request.reject(reason)

@@ -1,11 +1,11 @@
 import prettyBytes from 'pretty-bytes'
 import { MirrorError } from '../../../base/errors.ts'
-import type { SpaceLimits, SpaceUse } from './space-limits.ts'
+import type { DiskSpaceLimits, DiskSpaceUsage } from './space-limits.ts'
 
 /** There is no space, and nothing can be evicted. `pinned`: bytes that sets of pins protect. */
-export function noSpace(
-  { maxSize, minFree }: SpaceLimits,
-  { used, reserved, free }: SpaceUse,
+export function cacheFullError(
+  { maxSize, minFree }: DiskSpaceLimits,
+  { used, reserved, free }: DiskSpaceUsage,
   pinned: number,
 ): MirrorError<'STORAGE_FULL'> {
   const facts = [
@@ -24,7 +24,7 @@ export function noSpace(
 }
 
 /** The download alone exceeds `maxSize`. `bytes`: its size, if known. */
-export function tooLarge(maxSize: number, bytes?: number): MirrorError<'STORAGE_FULL'> {
+export function tooLargeForCacheError(maxSize: number, bytes?: number): MirrorError<'STORAGE_FULL'> {
   const size = bytes === undefined ? 'This download is' : `This download (${prettyBytes(bytes)}) is`
   return storageFullError(
     `${size} larger than the cache size limit: archives.maxSize is ${prettyBytes(maxSize)}. Raise it.`,
@@ -32,7 +32,7 @@ export function tooLarge(maxSize: number, bytes?: number): MirrorError<'STORAGE_
 }
 
 /** The download does not fit on the disk, even if everything else is evicted. */
-export function tooLargeForDisk(minFree: number, bytes: number): MirrorError<'STORAGE_FULL'> {
+export function tooLargeForDiskError(minFree: number, bytes: number): MirrorError<'STORAGE_FULL'> {
   return storageFullError(
     `This download (${prettyBytes(bytes)}) does not fit on the disk, even if everything else is evicted: archives.minFree keeps ${prettyBytes(minFree)} free. Use a larger disk, or lower the limit.`,
   )

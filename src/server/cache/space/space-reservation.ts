@@ -5,7 +5,7 @@ const MAX_STEP_BYTES = 8 * 1024 * 1024
 const BLOCK_BYTES = 4096
 
 /** How many more bytes a reservation needs now, and how many it should get, so that it requests space less often. */
-export interface Step {
+export interface ReservationIncrement {
   readonly least: number
   readonly wanted: number
 }
@@ -16,16 +16,16 @@ export interface ReservationLedger {
    * Waits until there is space for `step`, and adds it to the reservation.
    * @throws MirrorError `STORAGE_FULL`; the reason of the signal
    */
-  grow(reservation: SpaceReservation, step: Step, signal?: AbortSignal): Promise<void>
+  grow(reservation: DiskSpaceReservation, step: ReservationIncrement, signal?: AbortSignal): Promise<void>
   /** Reports changes of the reserved bytes, and of those that are not written yet. */
   change(reserved: number, unwritten: number): void
   /** @throws MirrorError `STORAGE_FULL` if that many bytes can never be reserved */
   assertPossible(bytes: number): Promise<void>
-  close(reservation: SpaceReservation): void
+  close(reservation: DiskSpaceReservation): void
 }
 
 /** Space for one download. The caller disposes of it once the bytes are stored, or deleted. */
-export class SpaceReservation implements Disposable {
+export class DiskSpaceReservation implements Disposable {
   /** Older reservations have smaller numbers. */
   readonly sequence: number
   readonly #ledger: ReservationLedger
@@ -59,13 +59,13 @@ export class SpaceReservation implements Disposable {
    * @throws MirrorError `STORAGE_FULL` if it cannot fit, even if everything else is evicted
    */
   async expect(bytes: number): Promise<void> {
-    this.#expected = inBlocks(bytes)
+    this.#expected = roundUpToDiskBlocks(bytes)
     await this.#ledger.assertPossible(this.#expected)
   }
 
   /** Waits until `bytes` in total are reserved. @throws MirrorError `STORAGE_FULL`; the reason of the signal */
   async growTo(bytes: number, signal?: AbortSignal): Promise<void> {
-    const least = inBlocks(bytes) - this.#bytes
+    const least = roundUpToDiskBlocks(bytes) - this.#bytes
     if (least <= 0) return
     const wanted = Math.min(MAX_STEP_BYTES, this.#bytes, this.#expected - this.#bytes)
     await this.#ledger.grow(this, { least, wanted: Math.max(least, wanted) }, signal)
@@ -101,6 +101,6 @@ export class SpaceReservation implements Disposable {
   }
 }
 
-export function inBlocks(bytes: number): number {
+export function roundUpToDiskBlocks(bytes: number): number {
   return Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES
 }

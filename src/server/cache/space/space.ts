@@ -2,16 +2,16 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../../../base/log.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
-import { CountedBlobStore } from './counted-blob-store.ts'
-import { SpaceLedger } from './space-ledger.ts'
-import type { SpaceLimits } from './space-limits.ts'
+import { SpaceTrackingBlobStore } from './counted-blob-store.ts'
+import { DiskSpaceLedger } from './space-ledger.ts'
+import type { DiskSpaceLimits } from './space-limits.ts'
 
 /** Time between two checks of the disk. Each also counts 1/256 of the blobs again, so all of them in 45 minutes. */
 const DISK_POLL_MS = 10_000
 const USED_KEY = 'disk usage'
 
 /** How full the disk is, in bytes. */
-export interface SpaceFigures {
+export interface DiskSpaceStats {
   /** Disk blocks of all stored files; null until they are counted. */
   readonly used: number | null
   /** Reserved for running downloads. */
@@ -24,10 +24,10 @@ export interface SpaceFigures {
   readonly evictions: { readonly items: number; readonly bytes: number }
 }
 
-export interface SpaceParts {
+export interface DiskSpaceMonitorParts {
   /** The blobs on the disk. */
   readonly blobs: BlobStore
-  readonly limits: SpaceLimits
+  readonly limits: DiskSpaceLimits
   /** Keeps the measured disk usage for the next start: measuring a large cache takes a minute. */
   readonly memory: MetadataCache
   /** As in `DiskSpaceLedgerParts`. */
@@ -41,21 +41,21 @@ export interface SpaceParts {
 }
 
 /** The disk space of the mirror: usage, reservations and limits. */
-export class Space {
-  readonly ledger: SpaceLedger
-  readonly blobs: CountedBlobStore
-  readonly #parts: SpaceParts
+export class DiskSpaceMonitor {
+  readonly ledger: DiskSpaceLedger
+  readonly blobs: SpaceTrackingBlobStore
+  readonly #parts: DiskSpaceMonitorParts
 
-  constructor(parts: SpaceParts) {
+  constructor(parts: DiskSpaceMonitorParts) {
     this.#parts = parts
     const { blobs, log, onChange } = parts
     const onFailure = (error: unknown): void => log.error({ err: error }, 'could not make space')
-    this.ledger = new SpaceLedger({ ...parts, onFailure })
-    this.blobs = new CountedBlobStore(blobs, this.ledger, onChange)
+    this.ledger = new DiskSpaceLedger({ ...parts, onFailure })
+    this.blobs = new SpaceTrackingBlobStore(blobs, this.ledger, onChange)
   }
 
   /** The current usage and limits. @throws MirrorError `STORAGE_FAILED` */
-  async getStats(): Promise<Omit<SpaceFigures, 'evictions'>> {
+  async getStats(): Promise<Omit<DiskSpaceStats, 'evictions'>> {
     const { used, reserved, limits } = this.ledger
     return {
       used: used ?? null,

@@ -1,7 +1,7 @@
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { BlobStat, BlobStore } from '../../store/blob-store.ts'
 
-export interface Sum {
+export interface BlobTotals {
   readonly blobs: number
   /** Bytes of their contents. */
   readonly size: number
@@ -9,7 +9,7 @@ export interface Sum {
   readonly diskBytes: number
 }
 
-const ZERO: Sum = { blobs: 0, size: 0, diskBytes: 0 }
+const ZERO: BlobTotals = { blobs: 0, size: 0, diskBytes: 0 }
 const HEX = [...'0123456789abcdef']
 /** Blobs are counted in 256 shards, by the first two digits of their digests. */
 const SHARDS = HEX.flatMap((first) => HEX.map((second) => first + second))
@@ -18,11 +18,11 @@ const SHARDS = HEX.flatMap((first) => HEX.map((second) => first + second))
  * Tracks the exact size of all stored blobs. They are counted shard by shard, and `change` keeps the totals up to date.
  * Changes by other programs appear at the next count. Only totals are in memory, however many blobs there are.
  */
-export class StoredBytes {
+export class StoredBytesCounter {
   readonly #blobs: BlobStore
   readonly #onChange: () => void
-  readonly #shards = new Map<string, Sum>()
-  readonly #serial = new SerialByKey()
+  readonly #shards = new Map<string, BlobTotals>()
+  readonly #serial = new KeyedMutex()
   /** Shards that changed since their count. They are recounted, because ZFS reports a new file's blocks late. */
   readonly #dirtyShards = new Set<string>()
   #next = 0
@@ -37,7 +37,7 @@ export class StoredBytes {
   }
 
   /** The total of the shards counted so far. It is complete once `isMeasured` is true. */
-  get sum(): Sum {
+  get sum(): BlobTotals {
     return this.#sum
   }
 
@@ -120,18 +120,18 @@ export class StoredBytes {
     })
   }
 
-  #set(shard: string, sum: Sum): void {
+  #set(shard: string, sum: BlobTotals): void {
     this.#sum = plus(minus(this.#sum, this.#shards.get(shard) ?? ZERO), sum)
     this.#shards.set(shard, sum)
     this.#onChange()
   }
 }
 
-function sumOf(stat: BlobStat | undefined): Sum {
+function sumOf(stat: BlobStat | undefined): BlobTotals {
   return stat === undefined ? ZERO : { blobs: 1, size: stat.size, diskBytes: stat.diskBytes }
 }
 
-function plus(one: Sum, other: Sum): Sum {
+function plus(one: BlobTotals, other: BlobTotals): BlobTotals {
   return {
     blobs: one.blobs + other.blobs,
     size: one.size + other.size,
@@ -139,7 +139,7 @@ function plus(one: Sum, other: Sum): Sum {
   }
 }
 
-function minus(one: Sum, other: Sum): Sum {
+function minus(one: BlobTotals, other: BlobTotals): BlobTotals {
   return {
     blobs: one.blobs - other.blobs,
     size: one.size - other.size,

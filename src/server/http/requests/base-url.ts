@@ -1,7 +1,7 @@
 import type { TLSSocket } from 'node:tls'
 import type { Context } from 'hono'
 import { RELATIVE_LINKS_HEADER } from '../../../terraform/protocol/client-profile.ts'
-import type { HttpEnv } from './exchange.ts'
+import type { HonoNodeEnv } from './exchange.ts'
 
 /** A host name or IP address, and a port. A client may send anything in `Host`. */
 const HOST = /^(?=.{1,255}$)(?:[a-z\d](?:[\w.-]*[a-z\d])?|\[[\da-f:.]+\])(?::\d{1,5})?$/i
@@ -10,7 +10,7 @@ const HOST = /^(?=.{1,255}$)(?:[a-z\d](?:[\w.-]*[a-z\d])?|\[[\da-f:.]+\])(?::\d{
  * The base URL at which clients reach this mirror, ending with `/`. It is `publicUrl`, or else the scheme and `Host` of
  * this request. An invalid `Host` becomes `localhost`.
  */
-export function baseUrlOf({ env }: { env: HttpEnv['Bindings'] }, publicUrl: string | undefined): URL {
+export function getMirrorBaseUrl({ env }: { env: HonoNodeEnv['Bindings'] }, publicUrl: string | undefined): URL {
   if (publicUrl !== undefined) return new URL(publicUrl)
   const { headers, socket } = env.incoming
   const scheme = (socket as TLSSocket).encrypted ? 'https' : 'http'
@@ -23,7 +23,7 @@ export function baseUrlOf({ env }: { env: HttpEnv['Bindings'] }, publicUrl: stri
  * `publicUrl`, if this request was sent to that host. Only then are absolute URLs safe: a mirror often has several
  * names, and not every client can reach all of them.
  */
-export function publicBaseOf({ env }: Context<HttpEnv>, publicUrl: string | undefined): URL | undefined {
+export function findMatchingPublicUrl({ env }: Context<HonoNodeEnv>, publicUrl: string | undefined): URL | undefined {
   if (publicUrl === undefined || env.incoming.headers[RELATIVE_LINKS_HEADER] !== undefined) return undefined
   const base = new URL(publicUrl)
   return URL.parse(`${base.protocol}//${env.incoming.headers.host}`)?.host === base.host ? base : undefined
@@ -32,8 +32,12 @@ export function publicBaseOf({ env }: Context<HttpEnv>, publicUrl: string | unde
 /**
  * Makes a link in a response absolute if `findMatchingPublicUrl` allows it. Many tools cannot resolve relative URLs.
  */
-export function completeLink(context: Context<HttpEnv>, publicUrl: string | undefined, link: string): string {
-  const base = publicBaseOf(context, publicUrl)
+export function toAbsoluteLinkIfPublic(
+  context: Context<HonoNodeEnv>,
+  publicUrl: string | undefined,
+  link: string,
+): string {
+  const base = findMatchingPublicUrl(context, publicUrl)
   const [path = ''] = (context.env.incoming.url ?? '').split('?', 1)
   return base === undefined ? link : new URL(link, new URL(path.slice(1), base)).href
 }

@@ -1,31 +1,31 @@
 import type { Context } from 'hono'
 import type { SignedLink } from '../../access/gate.ts'
-import type { View } from '../../mirror/view.ts'
-import { exchangeOf, type HttpEnv } from './exchange.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
 
 /**
  * What the caller of a request may see. File routes pass the `scope` that their links are signed for. A signed link
  * cannot reach any other route.
  * @throws MirrorError `LINK_INVALID`
  */
-export function viewOf({ env }: Context<HttpEnv>, scope?: string): View {
-  const { caller } = exchangeOf(env.incoming)
+export function getCallerView({ env }: Context<HonoNodeEnv>, scope?: string): CallerView {
+  const { caller } = getHttpExchange(env.incoming)
   if (caller === undefined) throw new Error('this path is open to everyone, so its requests have no view')
   caller.assertScope?.(scope)
   return caller.view
 }
 
 /** Signs the links in a response to the files of `scope`. Undefined if the caller is anonymous. */
-export function signLink({ env }: Context<HttpEnv>, scope: string): SignedLink | undefined {
-  return exchangeOf(env.incoming).caller?.signLink?.(scope)
+export function signLinkForCaller({ env }: Context<HonoNodeEnv>, scope: string): SignedLink | undefined {
+  return getHttpExchange(env.incoming).caller?.signLink?.(scope)
 }
 
 /**
  * With `auth`, responses are private, or a shared proxy would serve them to anyone. Lock files record hashes of the
  * exact bytes, so no proxy may recompress them.
  */
-export function cacheControl({ env }: Context<HttpEnv>, kind: 'document' | 'file'): string {
-  const isPrivate = exchangeOf(env.incoming).auth !== undefined
+export function getCacheControlHeader({ env }: Context<HonoNodeEnv>, kind: 'document' | 'file'): string {
+  const isPrivate = getHttpExchange(env.incoming).auth !== undefined
   if (kind === 'file') return `${isPrivate ? 'private' : 'public'}, max-age=3600, no-transform`
   return `${isPrivate ? 'private, ' : ''}no-cache, no-transform`
 }

@@ -4,17 +4,17 @@
  */
 
 /** True for OpenTofu, which retries archive requests after any 5xx, and then shows no status. */
-export function isOpenTofu(userAgent: string | undefined): boolean {
+export function isOpenTofuUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('OpenTofu/') === true
 }
 
 /** True for Terraform and OpenTofu themselves, which resolve relative URLs; many other tools do not. */
 export function isTerraformOrOpenTofu(userAgent: string | undefined): boolean {
-  return isOpenTofu(userAgent) || /^(?:HashiCorp )?Terraform\//.test(userAgent ?? '')
+  return isOpenTofuUserAgent(userAgent) || /^(?:HashiCorp )?Terraform\//.test(userAgent ?? '')
 }
 
 /** True for Terraform 0.13, which accepts no other hashes than `h1:`. */
-export function acceptsOnlyH1(userAgent: string | undefined): boolean {
+export function acceptsOnlyH1Hashes(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('Terraform/0.13.') === true
 }
 
@@ -22,11 +22,11 @@ export function acceptsOnlyH1(userAgent: string | undefined): boolean {
  * True for OpenTofu 1.10 and 1.11, which unpack an archive once more to check a listed `h1:`. Earlier versions stop at
  * `zh:`. Later ones check it too, but need it for `trust_all_hashes`, which their requests do not show.
  */
-export function prefersOnlyZh(userAgent: string | undefined): boolean {
+export function prefersOnlyZhHashes(userAgent: string | undefined): boolean {
   return /^OpenTofu\/1\.1[01]\./.test(userAgent ?? '')
 }
 
 /** True for git, which prints the body of an error only if it is plain text. */
-export function isGit(userAgent: string | undefined): boolean {
+export function isGitUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('git/') === true
 }

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { parse } from 'hono/utils/cookie'
 import { REQUIRE_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
-import type { Credentials } from '../../access/gate.ts'
+import type { RequestCredentials } from '../../access/gate.ts'
 
 /** Holds the session of a browser that signed in to the catalog. */
 export const SESSION_COOKIE = 'terramirror-session'
@@ -15,7 +15,7 @@ const LINK = /^(\/(?:providers(?:-uncompressed)?|v1)\/[^?~]*\/)(~[^/?]*)\//
  * Reads the credentials of a request, and removes any in its path from `incoming.url`, so that no route, message or
  * cache key can contain them.
  */
-export function takeCredentials(incoming: IncomingMessage): Credentials {
+export function extractRequestCredentials(incoming: IncomingMessage): RequestCredentials {
   const { url = '', headers } = incoming
   const [prefix = '', pathToken] = PATH_TOKEN.exec(url) ?? []
   const rest = url.slice(prefix.length)
@@ -31,7 +31,7 @@ export function takeCredentials(incoming: IncomingMessage): Credentials {
 }
 
 /** True if a request target may contain a token or a signed link. */
-export function mayHaveCredentials(url: string): boolean {
+export function urlMayHaveCredentials(url: string): boolean {
   return url.startsWith('/t/') || url.includes('/~')
 }
 

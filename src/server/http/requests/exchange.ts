@@ -3,19 +3,19 @@ import type { HttpBindings } from '@hono/node-server'
 import type { Context } from 'hono'
 import { routePath } from 'hono/route'
 import type { MirrorError } from '../../../base/errors.ts'
-import type { Caller } from '../../access/gate.ts'
+import type { RequestCaller } from '../../access/gate.ts'
 import type { CacheOutcome } from '../../mirror/call.ts'
 import { nextRequestId } from './request-id.ts'
 
 /** What is known about a request while it is handled. It becomes one log line and one count in the metrics. */
-export interface Exchange {
+export interface HttpExchange {
   /** The request id, as it appears in the response and in the log. */
   readonly id: string
   readonly startedAt: number
   /** The client's address, or that of a proxy that is not trusted to report it. */
   readonly client: string | undefined
   /** Undefined on paths that are open to everyone, and at the admin listener. */
-  caller?: Caller | undefined
+  caller?: RequestCaller | undefined
   /** Set if the mirror has `auth`. */
   auth?: { readonly hasPathToken: boolean } | undefined
   /** Template of the route, never the path itself. */
@@ -33,28 +33,28 @@ export interface Exchange {
 }
 
 /** The environment of every Hono app here: Node's own request and response. */
-export interface HttpEnv {
+export interface HonoNodeEnv {
   Bindings: HttpBindings
 }
 
-const exchanges = new WeakMap<IncomingMessage, Exchange>()
+const exchanges = new WeakMap<IncomingMessage, HttpExchange>()
 
 /** Starts tracking a request, and sets its `X-Request-Id` header. */
-export function beginExchange(
+export function beginHttpExchange(
   incoming: IncomingMessage,
   outgoing: ServerResponse,
   client = incoming.socket.remoteAddress,
-): Exchange {
+): HttpExchange {
   const startedAt = performance.now()
-  const exchange: Exchange = { id: nextRequestId(), startedAt, client, route: 'unknown', fields: {}, sentBytes: 0 }
+  const exchange: HttpExchange = { id: nextRequestId(), startedAt, client, route: 'unknown', fields: {}, sentBytes: 0 }
   exchanges.set(incoming, exchange)
   outgoing.setHeader('X-Request-Id', exchange.id)
   return exchange
 }
 
 /** Records the route template under which the request is logged and counted, and returns the request's exchange. */
-export function accountForRoute<Env extends HttpEnv>(context: Context<Env>): Exchange {
-  const exchange = exchangeOf((context.env as HttpBindings).incoming)
+export function recordMatchedRoute<Env extends HonoNodeEnv>(context: Context<Env>): HttpExchange {
+  const exchange = getHttpExchange((context.env as HttpBindings).incoming)
   // Drop a parameter's regular expression: `:version{[^/]+\\.json}` becomes `:version.json`, and `:path{.+}` becomes
   // `:path`.
   exchange.route = routePath(context).replace(/\{.*?(?:\\(\.\w+))?\}/, '$1')
@@ -62,7 +62,7 @@ export function accountForRoute<Env extends HttpEnv>(context: Context<Env>): Exc
 }
 
 /** The exchange that `beginHttpExchange` created for a request. */
-export function exchangeOf(incoming: IncomingMessage): Exchange {
+export function getHttpExchange(incoming: IncomingMessage): HttpExchange {
   const exchange = exchanges.get(incoming)
   if (exchange === undefined) throw new Error('this request did not pass the request listener')
   return exchange

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { finished, PassThrough } from 'node:stream'
 import { createGunzip } from 'node:zlib'
-import { Budget, overloaded, type Share } from '../../../base/concurrency/budget.ts'
+import { type BudgetShare, createOverloadedError, ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 
 const MIB = 1024 * 1024
@@ -18,8 +18,8 @@ export interface GitRequestBody extends Disposable {
 }
 
 /** Reads the bodies of git requests, within a shared memory limit. */
-export class GitRequestBodies {
-  readonly #budget = new Budget({
+export class GitRequestBodyReader {
+  readonly #budget = new ResourceBudget({
     name: 'large git requests',
     total: 2 * MAX_BYTES,
     maxWaitMs: 20_000,
@@ -42,11 +42,11 @@ export class GitRequestBodies {
     finished(incoming, (error) => error && end(error))
     const limit = setTimeout(() => {
       const isMirrorBehind = incoming.complete || decoded.writableNeedDrain
-      end(isMirrorBehind ? overloaded('large git requests') : new Error('the request arrives too slowly'))
+      end(isMirrorBehind ? createOverloadedError('large git requests') : new Error('the request arrives too slowly'))
     }, READ_TIMEOUT_MS)
     const chunks: Buffer[] = []
     let length = 0
-    let share: Share | undefined
+    let share: BudgetShare | undefined
     try {
       for await (const chunk of incoming.pipe(decoded)) {
         length += chunk.length

@@ -1,12 +1,12 @@
 import type { IncomingMessage } from 'node:http'
 import type { TLSSocket } from 'node:tls'
 import { type Hostname, splitHostname } from '../../../terraform/protocol/hostname.ts'
-import { forwardedHostOf, type TrustedProxies } from './trusted-proxies.ts'
+import { getForwardedHost, type TrustedProxies } from './trusted-proxies.ts'
 
 /** Headers that clients do not send, but most reverse proxies add. */
 const PROXY_HEADERS = ['x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'forwarded', 'via']
 
-export interface OwnOriginParts {
+export interface ImplicitOriginParts {
   /** The configured origins. A reload changes them. */
   readonly origins: () => Readonly<Record<string, { readonly filesystem?: string }>>
   readonly defaultOrigin: Hostname
@@ -19,10 +19,10 @@ export interface OwnOriginParts {
  * origin. If in doubt, the named origin wins, because a private name must never resolve to a public item. The result
  * depends on headers and on the connection, so responses that use it must stay out of `HotResponseCache`.
  */
-export function findOwnOrigin(incoming: IncomingMessage, parts: OwnOriginParts): Hostname {
+export function resolveImplicitOrigin(incoming: IncomingMessage, parts: ImplicitOriginParts): Hostname {
   const { defaultOrigin, publicUrl } = parts
   // Anyone may send this header, because anyone may also name an origin in the path.
-  const forwarded = forwardedHostOf(incoming.headers)
+  const forwarded = getForwardedHost(incoming.headers)
   const isKnown = forwarded !== undefined || isDirect(incoming, parts)
   const hosts = [forwarded, incoming.headers.host, isKnown ? undefined : URL.parse(publicUrl ?? '')?.host]
   const origins = parts.origins()
@@ -30,7 +30,7 @@ export function findOwnOrigin(incoming: IncomingMessage, parts: OwnOriginParts):
 }
 
 /** Proxies drop and replace ports, so an in-house origin matches on any port. */
-function findOriginByHost(host: string, origins: ReturnType<OwnOriginParts['origins']>): Hostname | undefined {
+function findOriginByHost(host: string, origins: ReturnType<ImplicitOriginParts['origins']>): Hostname | undefined {
   const keys = Object.keys(origins).filter((key) => !key.startsWith('*.')) as Hostname[]
   return (
     keys.find((key) => key === host) ??
@@ -39,7 +39,7 @@ function findOriginByHost(host: string, origins: ReturnType<OwnOriginParts['orig
 }
 
 /** False if a proxy may have replaced `Host`. By default, nginx does so without adding a header, but sends no SNI. */
-function isDirect({ socket, headers }: IncomingMessage, { proxies }: OwnOriginParts): boolean {
+function isDirect({ socket, headers }: IncomingMessage, { proxies }: ImplicitOriginParts): boolean {
   const { servername } = socket as TLSSocket
   if (!servername || stripPort(normalize(servername)) !== stripPort(normalize(headers.host ?? ''))) return false
   return !proxies().has(socket.remoteAddress) && PROXY_HEADERS.every((name) => headers[name] === undefined)

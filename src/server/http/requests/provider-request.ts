@@ -1,7 +1,7 @@
 import type { Context } from 'hono'
 import { MirrorError } from '../../../base/errors.ts'
 import { formatPlatform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramAt } from '../../../terraform/protocol/programs.ts'
+import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
 import {
   formatProviderAddress,
   type ProviderAddress,
@@ -9,15 +9,15 @@ import {
 } from '../../../terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { PackageId } from '../../cache/item-name.ts'
-import type { Delivery } from '../../mirror/providers/archive-download.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import { exchangeOf, type HttpEnv } from './exchange.ts'
+import type { ArchiveDeliveryMode } from '../../mirror/providers/archive-download.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
 
 export interface ProviderRouteParts {
-  readonly providers: Providers
+  readonly providers: ProviderService
   /** This mirror's name in the hop header. */
   readonly instanceId: string
-  readonly delivery: Delivery
+  readonly delivery: ArchiveDeliveryMode
 }
 
 /**
@@ -26,14 +26,14 @@ export interface ProviderRouteParts {
  */
 
 /** @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, or `ORIGIN_NOT_ALLOWED` for a program */
-export function providerAddressOf(context: Context<HttpEnv>): ProviderAddress {
+export function parseRequestedProvider(context: Context<HonoNodeEnv>): ProviderAddress {
   const { hostname = '', namespace = '', type = '' } = getRouteParameters(context)
   const address = parseProviderAddress({ hostname, namespace, type })
-  if (findProgramAt(address.hostname)) {
+  if (findProgramByHost(address.hostname)) {
     const message = `${address.hostname} is not a provider registry; programs are served below /releases/`
     throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname: address.hostname })
   }
-  exchangeOf(context.env.incoming).fields.provider = formatProviderAddress(address)
+  getHttpExchange(context.env.incoming).fields.provider = formatProviderAddress(address)
   return address
 }
 
@@ -42,11 +42,14 @@ export function providerAddressOf(context: Context<HttpEnv>): ProviderAddress {
  * may itself end with `.json`.
  * @throws the same errors as `parseRequestedProvider`
  */
-export function releaseIdOf(context: Context<HttpEnv>, extension = ''): Pick<PackageId, 'address' | 'version'> {
-  const address = providerAddressOf(context)
+export function parseRequestedRelease(
+  context: Context<HonoNodeEnv>,
+  extension = '',
+): Pick<PackageId, 'address' | 'version'> {
+  const address = parseRequestedProvider(context)
   const { version: text = '' } = getRouteParameters(context)
   const version = assertVersion(text.slice(0, text.length - extension.length))
-  exchangeOf(context.env.incoming).fields.version = version
+  getHttpExchange(context.env.incoming).fields.version = version
   return { address, version }
 }
 
@@ -54,14 +57,14 @@ export function releaseIdOf(context: Context<HttpEnv>, extension = ''): Pick<Pac
  * The platform comes from `:platform`, or from `:os` and `:arch`.
  * @throws the same errors as `parseRequestedProvider`
  */
-export function packageIdOf(context: Context<HttpEnv>): PackageId {
-  const release = releaseIdOf(context)
+export function parseRequestedPackage(context: Context<HonoNodeEnv>): PackageId {
+  const release = parseRequestedRelease(context)
   const { os, arch, platform: text = `${os}_${arch}` } = getRouteParameters(context)
   const platform = parsePlatform(text)
-  exchangeOf(context.env.incoming).fields.platform = formatPlatform(platform)
+  getHttpExchange(context.env.incoming).fields.platform = formatPlatform(platform)
   return { ...release, platform }
 }
 
-function getRouteParameters(context: Context<HttpEnv>): Readonly<Record<string, string | undefined>> {
+function getRouteParameters(context: Context<HonoNodeEnv>): Readonly<Record<string, string | undefined>> {
   return context.req.param()
 }

@@ -1,11 +1,11 @@
 import type { IncomingMessage } from 'node:http'
-import { DENIALS, isMirrorError } from '../../../base/errors.ts'
-import { type Log, writeLine } from '../../../base/log.ts'
+import { ACCESS_DENIED_CODES, isMirrorError } from '../../../base/errors.ts'
+import { type Log, writeRawLogLine } from '../../../base/log.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CacheOutcome } from '../../mirror/call.ts'
-import type { Exchange } from './exchange.ts'
+import type { HttpExchange } from './exchange.ts'
 
-export interface Ending {
+export interface FinishedRequest {
   readonly incoming: IncomingMessage
   /** 0 if no status was sent. */
   readonly status: number
@@ -14,7 +14,7 @@ export interface Ending {
 }
 
 /** Describes a cached response that is sent repeatedly. */
-export interface RepeatedResponse {
+export interface FastPathResponseInfo {
   readonly route: string
   readonly fields: Readonly<Record<string, string>>
   readonly status: 200 | 304
@@ -23,23 +23,23 @@ export interface RepeatedResponse {
 }
 
 /** Logs and counts one GET that was served from a fast path. */
-export type Tally = (requestId: string, client: string | undefined) => void
+export type FastPathHitRecorder = (requestId: string, client: string | undefined) => void
 
 /** Receives requests for the history that operators see. Methods never throw. */
 export interface RequestHistory {
-  ended(exchange: Exchange, ending: Ending): void
+  ended(exchange: HttpExchange, ending: FinishedRequest): void
   /**
    * Returns a callback for each client that gets a repeated response. It is called at least once between two readings
    * of the metrics.
    */
-  repeated(response: RepeatedResponse): ((client: string | undefined) => void) | undefined
+  repeated(response: FastPathResponseInfo): ((client: string | undefined) => void) | undefined
 }
 
 /** The maximum number of requests that are counted locally before they are flushed to the metrics. */
 const MAX_UNFLUSHED = 1_000
 
 /** Records every request, with one line in the log and one count in the metrics. */
-export class RequestAccount {
+export class RequestRecorder {
   readonly #log: Log
   readonly #clients: Metrics['clients']
   readonly #access: Metrics['access']
@@ -57,12 +57,12 @@ export class RequestAccount {
     })
   }
 
-  end(exchange: Exchange, { incoming, status, complete }: Ending): void {
+  end(exchange: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
     const { route, fields, sentBytes, outcome, staleForMs, error } = exchange
     const { provider } = fields
-    const seconds = secondsOf(exchange)
+    const seconds = getRequestSeconds(exchange)
     this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
-    if (isMirrorError(error) && error.is(...DENIALS)) this.#access.denied(error.code)
+    if (isMirrorError(error) && error.is(...ACCESS_DENIED_CODES)) this.#access.denied(error.code)
     this.#history?.ended(exchange, { incoming, status, complete })
     logRequest(this.#log, exchange, { incoming, status, complete })
   }
@@ -71,7 +71,7 @@ export class RequestAccount {
    * Prepares to record a response that will be sent many times. The log line is the same as that of `end`, but takes a
    * tenth of the CPU time, because its constant parts are computed here.
    */
-  repeated(response: RepeatedResponse): Tally {
+  repeated(response: FastPathResponseInfo): FastPathHitRecorder {
     const { route, fields, status, outcome, bytes } = response
     const fixedFields = JSON.stringify({
       method: 'GET',
@@ -104,7 +104,7 @@ export class RequestAccount {
       else if (count === MAX_UNFLUSHED) flush()
       if (!logged) return
       const clientField = client === undefined ? '' : `"client":"${client}",`
-      writeLine(
+      writeRawLogLine(
         this.#log,
         `{"level":"info","time":"${isoTime()}","requestId":"${requestId}",${clientField}${fixedFields.slice(1)}\n`,
       )
@@ -113,12 +113,12 @@ export class RequestAccount {
 }
 
 /** How long a request has taken so far. */
-export function secondsOf({ startedAt }: Exchange): number {
+export function getRequestSeconds({ startedAt }: HttpExchange): number {
   return (performance.now() - startedAt) / 1_000
 }
 
 /** Writes the one line of a request that has ended. */
-export function logRequest(log: Log, exchange: Exchange, { incoming, status, complete }: Ending): void {
+export function logRequest(log: Log, exchange: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
   const { id, client, route, fields, sentBytes, outcome, error } = exchange
   const line = {
     requestId: id,
@@ -132,7 +132,7 @@ export function logRequest(log: Log, exchange: Exchange, { incoming, status, com
     status,
     ...(outcome === undefined ? {} : { outcome }),
     bytes: sentBytes,
-    ms: Math.round(secondsOf(exchange) * 1_000),
+    ms: Math.round(getRequestSeconds(exchange) * 1_000),
     ...(complete ? {} : { aborted: true }),
     ...(error === undefined ? {} : { err: error }),
   }

@@ -1,12 +1,12 @@
-import { DENIALS, isMirrorError, type MirrorError } from '../../../base/errors.ts'
-import { nameOf, type TokenHolder } from '../../../base/token-holder.ts'
+import { ACCESS_DENIED_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { getTokenHolderName, type TokenHolder } from '../../../base/token-holder.ts'
 import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
-import type { Activity } from '../../operations/activity/activity.ts'
-import type { Rejection } from '../../operations/activity/activity-record.ts'
-import { isGit } from './client-program.ts'
-import type { Exchange } from './exchange.ts'
-import type { Ending, RequestHistory } from './request-account.ts'
+import type { ActivityRecorder } from '../../operations/activity/activity.ts'
+import type { RejectedRequestSummary } from '../../operations/activity/activity-record.ts'
+import { isGitUserAgent } from './client-program.ts'
+import type { HttpExchange } from './exchange.ts'
+import type { FinishedRequest, RequestHistory } from './request-account.ts'
 
 type Fields = Readonly<Record<string, string>>
 
@@ -19,13 +19,16 @@ const PROBE = PROBE_HEADER.toLowerCase()
  * For jobs with an OIDC token, download links name only the identity, so any request for a version's metadata counts
  * instead.
  */
-export function createRequestHistory(activity: Activity, isIdentity: (caller: string) => boolean): RequestHistory {
+export function createRequestHistory(
+  activity: ActivityRecorder,
+  isIdentity: (caller: string) => boolean,
+): RequestHistory {
   const toActivityRequest = (fields: Fields, client = '') => ({
     item: formatItem(fields),
     caller: fields.caller ?? client,
-    project: nameOf(fields),
+    project: getTokenHolderName(fields),
   })
-  const classify = ({ route, fields }: Pick<Exchange, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
+  const classify = ({ route, fields }: Pick<HttpExchange, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
     if (fields.repository !== undefined) return route.endsWith('/git-upload-pack') ? 'fetched' : 'listed'
     if (fields.version === undefined) return formatItem(fields) === '' ? undefined : 'listed'
     if (fields.subject !== undefined || CHOSEN_VERSION.test(route)) return 'fetched'
@@ -62,18 +65,18 @@ function formatItem({ provider, module, program, repository, version }: Fields):
  * False for scanners, disconnected clients, the failures that `doctor` provokes, and the first request of git and
  * browsers, which never has credentials.
  */
-function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, status }: Ending): boolean {
+function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, status }: FinishedRequest): boolean {
   if (headers[PROBE] !== undefined) return false
   if (error.code === 'CREDENTIALS_MISSING')
-    return !isGit(headers['user-agent']) && !headers.accept?.includes('text/html')
-  return status !== 0 && (formatItem(fields) !== '' || error.is(...DENIALS, 'OVERLOADED'))
+    return !isGitUserAgent(headers['user-agent']) && !headers.accept?.includes('text/html')
+  return status !== 0 && (formatItem(fields) !== '' || error.is(...ACCESS_DENIED_CODES, 'OVERLOADED'))
 }
 
 /** Details that only operators may see: the rule that hides an item, or the claim that got a token rejected. */
 function describeCause(
   { code, message, cause }: MirrorError,
   holder: TokenHolder | undefined,
-): Pick<Rejection, 'message' | 'rule' | 'token'> {
+): Pick<RejectedRequestSummary, 'message' | 'rule' | 'token'> {
   if (cause instanceof HiddenByPolicy) return { message: `it is ${cause.message}`, rule: cause.rule }
   const mismatch = code === 'TOKEN_REFUSED' && cause instanceof Error ? cause.message : ''
   const subject = holder?.subject ? `subject ${holder.subject}` : ''

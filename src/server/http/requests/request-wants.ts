@@ -1,16 +1,20 @@
-import { isMirrorError, isNotFound } from '../../../base/errors.ts'
-import { nameOf } from '../../../base/token-holder.ts'
+import { isMirrorError, isNotFoundError } from '../../../base/errors.ts'
+import { getTokenHolderName } from '../../../base/token-holder.ts'
 import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
-import type { Sources } from '../../mirror/upstreams.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
-import type { Wanted } from '../../operations/wanted/wanted.ts'
+import type { WantedListTracker } from '../../operations/wanted/wanted.ts'
 import type { RequestHistory } from './request-account.ts'
 
 /**
  * Wraps a history, so that it also adds to the wanted list the requests that a sealed mirror rejected and the misses
  * that `exec` reported.
  */
-export function withWants(history: RequestHistory, wanted: Wanted, sources: Sources): RequestHistory {
+export function withWantedListRecording(
+  history: RequestHistory,
+  wanted: WantedListTracker,
+  sources: UpstreamAvailability,
+): RequestHistory {
   return {
     ...history,
     ended(exchange, ending) {
@@ -21,7 +25,7 @@ export function withWants(history: RequestHistory, wanted: Wanted, sources: Sour
       const name = provider ?? module ?? program ?? repository
       if (name === undefined || ending.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
       const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
-      const isReported = constraint !== undefined && (isNotFound(error) || error.code.startsWith('UPSTREAM_'))
+      const isReported = constraint !== undefined && (isNotFoundError(error) || error.code.startsWith('UPSTREAM_'))
       if (!isRejected && !isReported) return
       wanted.add(caller.view, {
         address: repository === undefined ? name : `git::https://${name}`,
@@ -29,7 +33,7 @@ export function withWants(history: RequestHistory, wanted: Wanted, sources: Sour
         platform,
         directory,
         caller: fields.caller ?? client,
-        project: nameOf(fields),
+        project: getTokenHolderName(fields),
       })
     },
   }

@@ -1,9 +1,9 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import type { TokenHolder } from '../../../base/token-holder.ts'
-import type { SignedOwner } from '../../access/gate.ts'
+import type { LinkOrSessionOwner } from '../../access/gate.ts'
 
-export const SESSION_MS = 12 * 3_600_000
+export const SESSION_LIFETIME_MS = 12 * 3_600_000
 
 /** `EXPIRY.RANDOM[.HOLDER].SIGNATURE` */
 const COOKIE = /^((\d{1,15})\.[\w-]{22}(?:\.([\w-]+))?)\.([\w-]{43})$/
@@ -12,7 +12,7 @@ const COOKIE = /^((\d{1,15})\.[\w-]{22}(?:\.([\w-]+))?)\.([\w-]{43})$/
 type Keys = readonly (string | Buffer)[]
 
 /** A browser that is signed in. */
-export interface Session<Owner> {
+export interface BrowserSession<Owner> {
   /** The token or identity with which it signed in. */
   readonly owner: Owner
   /** Set for an identity. */
@@ -25,7 +25,7 @@ export interface Session<Owner> {
  * Sessions are signed cookies, so that every replica of a fleet accepts them. The signature covers the owner's
  * fingerprint, so a session ends when its token or identity is removed or replaced.
  */
-export class Sessions {
+export class SessionCookieSigner {
   readonly #keys: () => Keys
   readonly #now: () => number
   readonly #ended = new LRUCache<string, true>({ max: 10_000 })
@@ -36,20 +36,22 @@ export class Sessions {
   }
 
   /** Returns the value of the cookie. */
-  start({ name, fingerprint }: SignedOwner, holder?: TokenHolder): string {
+  start({ name, fingerprint }: LinkOrSessionOwner, holder?: TokenHolder): string {
     const person = holder === undefined ? '' : `.${Buffer.from(JSON.stringify(holder)).toString('base64url')}`
-    const payload = `${this.#now() + SESSION_MS}.${randomBytes(16).toString('base64url')}${person}`
+    const payload = `${this.#now() + SESSION_LIFETIME_MS}.${randomBytes(16).toString('base64url')}${person}`
     const [key] = this.#keys()
     if (key === undefined) throw new Error('there is no key for sessions')
     return `${payload}.${sign(key, payload, name, fingerprint)}`
   }
 
   /** Undefined unless the cookie belongs to an active session of one of `owners`. */
-  find<Owner extends SignedOwner>(cookie: string, owners: readonly Owner[]): Session<Owner> | undefined {
+  find<Owner extends LinkOrSessionOwner>(cookie: string, owners: readonly Owner[]): BrowserSession<Owner> | undefined {
     const [, payload = '', endsAt, person, signature = ''] = COOKIE.exec(cookie) ?? []
     if (!(this.#now() < Number(endsAt)) || this.#ended.has(cookie)) return undefined
     for (const key of this.#keys()) {
-      const owner = owners.find(({ name, fingerprint }) => isSame(signature, sign(key, payload, name, fingerprint)))
+      const owner = owners.find(({ name, fingerprint }) =>
+        equalsInConstantTime(signature, sign(key, payload, name, fingerprint)),
+      )
       if (owner === undefined) continue
       const holder = person === undefined ? undefined : JSON.parse(Buffer.from(person, 'base64url').toString())
       return { owner, holder, csrfToken: sign(key, 'csrf', cookie) }
@@ -67,7 +69,7 @@ function sign(key: string | Buffer, ...parts: string[]): string {
   return createHmac('sha256', key).update(JSON.stringify(parts)).digest('base64url')
 }
 
-export function isSame(given: string, expected: string): boolean {
+export function equalsInConstantTime(given: string, expected: string): boolean {
   const [a, b] = [Buffer.from(given), Buffer.from(expected)]
   return a.length === b.length && timingSafeEqual(a, b)
 }

@@ -3,8 +3,8 @@ import { getCookie } from 'hono/cookie'
 import { z } from 'zod'
 import { MirrorError } from '../../../base/errors.ts'
 import { parseJson } from '../../../base/json.ts'
-import type { BrowserLogin, SignedIn } from '../../access/gate.ts'
-import { accountForRoute, type HttpEnv } from './exchange.ts'
+import type { BrowserLogin, SignedInUser } from '../../access/gate.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from './exchange.ts'
 
 /** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in concurrently. */
 const PENDING_COOKIE = 'terramirror-sso-'
@@ -28,32 +28,33 @@ const PendingSignInSchema = z.object({
  * is stored in the browser, so that any replica can continue.
  * @throws MirrorError `UPSTREAM_*`
  */
-export async function beginSignIn<Env extends HttpEnv>(
+export async function beginSignIn<Env extends HonoNodeEnv>(
   context: Context<Env>,
   login: BrowserLogin,
   directory: URL,
 ): Promise<Response> {
   const { url, pending } = await login.begin(new URL('callback', directory).href)
-  const value = Buffer.from(JSON.stringify({ ...pending, next: parseNext(context.req.query('next')) })).toString(
-    'base64url',
-  )
+  const value = Buffer.from(
+    JSON.stringify({ ...pending, next: parseReturnToPath(context.req.query('next')) }),
+  ).toString('base64url')
   const isSecure = directory.protocol === 'https:'
   // Browsers send the oldest cookies first.
   const earlier = Object.keys(getCookie(context)).filter((name) => name.startsWith(PENDING_COOKIE))
-  for (const name of earlier.slice(0, 1 - MAX_PENDING)) setCookie(context, name, '', { lifetimeMs: 0, isSecure })
-  setCookie(context, PENDING_COOKIE + pending.state, value, { lifetimeMs: PENDING_MS, isSecure })
-  return redirect(context, url.href)
+  for (const name of earlier.slice(0, 1 - MAX_PENDING))
+    setHttpOnlyCookie(context, name, '', { lifetimeMs: 0, isSecure })
+  setHttpOnlyCookie(context, PENDING_COOKIE + pending.state, value, { lifetimeMs: PENDING_MS, isSecure })
+  return sendUncachedRedirect(context, url.href)
 }
 
 /**
  * Returns who signed in, and the page that they requested. `isSecure` is whether the browser uses HTTPS.
  * @throws MirrorError `SIGN_IN_FAILED`, and the same errors as `BrowserLogin.finish`
  */
-export async function finishSignIn<Env extends HttpEnv>(
+export async function finishSignIn<Env extends HonoNodeEnv>(
   context: Context<Env>,
   login: BrowserLogin,
-): Promise<SignedIn & { next: string; isSecure: boolean }> {
-  const { fields } = accountForRoute(context)
+): Promise<SignedInUser & { next: string; isSecure: boolean }> {
+  const { fields } = recordMatchedRoute(context)
   const name = PENDING_COOKIE + context.req.query('state')
   const cookie = /^[\w-]+$/.test(name) ? getCookie(context, name) : undefined
   const { data: pending } = PendingSignInSchema.safeParse(parseJson(Buffer.from(cookie ?? '', 'base64url')))
@@ -62,14 +63,14 @@ export async function finishSignIn<Env extends HttpEnv>(
     throw new MirrorError('SIGN_IN_FAILED', message, {})
   }
   const isSecure = pending.redirectUri.startsWith('https:')
-  setCookie(context, name, '', { lifetimeMs: 0, isSecure })
+  setHttpOnlyCookie(context, name, '', { lifetimeMs: 0, isSecure })
   const signedIn = await login.finish(pending, new URL(context.req.url).search)
   Object.assign(fields, { caller: signedIn.account.name }, signedIn.holder)
-  return { ...signedIn, next: parseNext(pending.next), isSecure }
+  return { ...signedIn, next: parseReturnToPath(pending.next), isSecure }
 }
 
 /** False if a browser returns from a sign-in that is over, as it does after the back button or from a bookmark. */
-export function isPending(context: Context): boolean {
+export function hasPendingSignIn(context: Context): boolean {
   return PENDING_COOKIE + context.req.query('state') in getCookie(context)
 }
 
@@ -77,19 +78,19 @@ export function isPending(context: Context): boolean {
  * A query string with the page to open after signing in: this request's `next`, or else its own page. Empty if there is
  * no such page.
  */
-export function nextQueryOf({ req }: Pick<Context, 'req'>): string {
+export function formatReturnToQuery({ req }: Pick<Context, 'req'>): string {
   const { pathname, search } = new URL(req.url)
-  const next = parseNext(pathname === '/sign-in' ? req.query('next') : pathname.slice(1) + search)
+  const next = parseReturnToPath(pathname === '/sign-in' ? req.query('next') : pathname.slice(1) + search)
   return next && `?${new URLSearchParams({ next })}`
 }
 
 /** The page to open after signing in. Empty, which means the start page, if the text is not a safe relative URL. */
-export function parseNext(text: string | null | undefined): string {
+export function parseReturnToPath(text: string | null | undefined): string {
   return text && text.length <= MAX_NEXT_LENGTH && SAFE_NEXT_PAGE.test(text) ? text : ''
 }
 
 /** Without `Path`, the cookie belongs to the directory of the request, under any prefix of a reverse proxy. */
-export function setCookie(
+export function setHttpOnlyCookie(
   context: Pick<Context, 'header'>,
   name: string,
   value: string,
@@ -99,11 +100,11 @@ export function setCookie(
   context.header('Set-Cookie', cookie, { append: true })
 }
 
-export function redirect<Env extends HttpEnv>(
+export function sendUncachedRedirect<Env extends HonoNodeEnv>(
   context: Context<Env>,
   location: string,
   status: 303 | 308 = 303,
 ): Response {
-  accountForRoute(context)
+  recordMatchedRoute(context)
   return context.body(null, status, { Location: location, 'Cache-Control': 'no-store' })
 }

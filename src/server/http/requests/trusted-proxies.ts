@@ -50,13 +50,13 @@ export function unmapIpv4(peer: string): string {
 }
 
 /** Whether a proxy reports that its client requested `url`'s host. The port may be missing, as in nginx's `$host`. */
-export function isForwardedFrom(url: URL, headers: IncomingHttpHeaders): boolean {
-  const host = forwardedHostOf(headers)
+export function matchesForwardedHost(url: URL, headers: IncomingHttpHeaders): boolean {
+  const host = getForwardedHost(headers)
   return host === url.hostname || host === `${url.hostname}:${url.port || (url.protocol === 'http:' ? 80 : 443)}`
 }
 
 /** The host that the client requested, as reported by the first proxy, in lowercase. */
-export function forwardedHostOf({ 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): string | undefined {
+export function getForwardedHost({ 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): string | undefined {
   const first = list?.toString().split(',', 1)[0] ?? (forwarded && /(?:^|;)\s*host="?([^";,]*)/i.exec(forwarded)?.[1])
   return first?.trim().toLowerCase() || undefined
 }

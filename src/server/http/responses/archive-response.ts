@@ -1,12 +1,12 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
 import type { CacheResult } from '../../mirror/call.ts'
-import type { ArchiveFacts } from '../../mirror/providers/archives.ts'
+import type { ProviderArchiveInfo } from '../../mirror/providers/archives.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
 import { type ByteRange, parseByteRange } from '../requests/byte-range.ts'
-import { cacheControl } from '../requests/caller.ts'
-import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import { type BodySource, writeBlob } from './blob-body.ts'
+import { getCacheControlHeader } from '../requests/caller.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
+import { type ResponseBodySource, streamBlobToResponse } from './blob-body.ts'
 
 const ZIP = 'application/zip'
 
@@ -14,12 +14,12 @@ const ZIP = 'application/zip'
  * Responds to HEAD without opening the archive. An uncached archive has no length yet, and gets no `Accept-Ranges`:
  * Terraform 1.11.0 to 1.12.0 treats that header without a length as a complete, empty file.
  */
-export function headArchive(
-  context: Context<HttpEnv>,
-  { value, outcome }: CacheResult<ArchiveFacts>,
-  { mediaType, allowsUnconditionalRanges }: ArchiveRequestRules,
+export function respondToArchiveHead(
+  context: Context<HonoNodeEnv>,
+  { value, outcome }: CacheResult<ProviderArchiveInfo>,
+  { mediaType, allowsUnconditionalRanges }: ArchiveResponseOptions,
 ): Response {
-  exchangeOf(context.env.incoming).outcome = outcome
+  getHttpExchange(context.env.incoming).outcome = outcome
   // An ETag sent before verification would let a client resume a corrupt download with a range of the good archive.
   const tag = value.size === undefined && !allowsUnconditionalRanges ? {} : { ETag: entityTag(value.digest) }
   const headers = { ...archiveHeaders(context, outcome, mediaType), ...tag }
@@ -31,7 +31,7 @@ export function headArchive(
 }
 
 /** How one kind of archive is served. */
-export interface ArchiveRequestRules {
+export interface ArchiveResponseOptions {
   /**
    * If false, a client may have received part of a corrupt archive, without an ETag. A range that could resume that
    * download is then served only with `If-Range`.
@@ -42,19 +42,19 @@ export interface ArchiveRequestRules {
 }
 
 /** True if the request is for the whole archive, without conditions. */
-export function wantsWhole({ req }: Context<HttpEnv>): boolean {
+export function requestsWholeArchive({ req }: Context<HonoNodeEnv>): boolean {
   return req.header('range') === undefined && req.header('if-none-match') === undefined
 }
 
 /** Writes an archive, or the requested range, directly to the socket, bypassing Hono. Disposes of the blob. */
 export async function sendArchive(
-  context: Context<HttpEnv>,
+  context: Context<HonoNodeEnv>,
   { value, outcome }: CacheResult<OpenBlob>,
-  options: ArchiveRequestRules,
+  options: ArchiveResponseOptions,
 ): Promise<Response> {
   await using blob = value
   const { outgoing } = context.env
-  exchangeOf(context.env.incoming).outcome = outcome
+  getHttpExchange(context.env.incoming).outcome = outcome
   const headers = {
     ...archiveHeaders(context, outcome, options.mediaType),
     ETag: entityTag(blob.digest),
@@ -72,31 +72,35 @@ export async function sendArchive(
     'Content-Length': end - start,
     ...(range === undefined ? {} : { 'Content-Range': `bytes ${start}-${end - 1}/${blob.size}` }),
   })
-  return await sendBody(context, blob, { start, end })
+  return await sendBlobBody(context, blob, { start, end })
 }
 
 /**
  * Sends an archive while it is being downloaded or derived. It has no ETag and no Accept-Ranges, so that the client
  * cannot resume the download if the bytes turn out to be corrupt. Disposes of the archive.
  */
-export async function sendArrivingArchive(
-  context: Context<HttpEnv>,
-  { value, outcome }: CacheResult<BodySource & { readonly size: number | undefined }>,
+export async function sendInFlightArchive(
+  context: Context<HonoNodeEnv>,
+  { value, outcome }: CacheResult<ResponseBodySource & { readonly size: number | undefined }>,
   mediaType?: string,
 ): Promise<Response> {
   await using archive = value
-  exchangeOf(context.env.incoming).outcome = outcome
+  getHttpExchange(context.env.incoming).outcome = outcome
   const { size } = archive
   context.env.outgoing.writeHead(200, {
     ...archiveHeaders(context, outcome, mediaType),
     ...(size === undefined ? {} : { 'Content-Length': size }),
   })
-  return await sendBody(context, archive, { start: 0, end: size ?? Number.POSITIVE_INFINITY })
+  return await sendBlobBody(context, archive, { start: 0, end: size ?? Number.POSITIVE_INFINITY })
 }
 
 /** Sends the body after the headers, and records the bytes sent and any failure. */
-export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: ByteRange): Promise<Response> {
-  const exchange = exchangeOf(env.incoming)
+export async function sendBlobBody(
+  { env }: Context<HonoNodeEnv>,
+  blob: ResponseBodySource,
+  range: ByteRange,
+): Promise<Response> {
+  const exchange = getHttpExchange(env.incoming)
   using client = blob.clients?.add((reason) => {
     exchange.error = reason
     env.outgoing.destroy()
@@ -106,7 +110,7 @@ export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, rang
     exchange.sentBytes += bytes
   }
   try {
-    await writeBlob(env.outgoing, blob, { ...range, onSent })
+    await streamBlobToResponse(env.outgoing, blob, { ...range, onSent })
   } catch (error) {
     // The headers are sent and the connection is closed, so only log the error. Hono would try to respond.
     exchange.error = error instanceof Error ? error : new Error(String(error))
@@ -114,10 +118,10 @@ export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, rang
   return RESPONSE_ALREADY_SENT
 }
 
-function archiveHeaders(context: Context<HttpEnv>, outcome: string, mediaType = ZIP): Record<string, string> {
+function archiveHeaders(context: Context<HonoNodeEnv>, outcome: string, mediaType = ZIP): Record<string, string> {
   return {
     'Content-Type': mediaType,
-    'Cache-Control': cacheControl(context, 'file'),
+    'Cache-Control': getCacheControlHeader(context, 'file'),
     'Terramirror-Cache': outcome,
   }
 }
@@ -128,9 +132,9 @@ function entityTag(digest: string): string {
 
 /** The range to send; undefined for all. Ranges need no `If-Range`, because the bytes of a version never change. */
 function findRange(
-  { req }: Context<HttpEnv>,
+  { req }: Context<HonoNodeEnv>,
   { digest, size }: OpenBlob,
-  { allowsUnconditionalRanges }: ArchiveRequestRules,
+  { allowsUnconditionalRanges }: ArchiveResponseOptions,
 ): ByteRange | 'unsatisfiable' | undefined {
   const ifRange = req.header('if-range')
   if (ifRange !== undefined && ifRange !== entityTag(digest)) return undefined

@@ -4,15 +4,15 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { BlobReader } from '../../store/blob-store.ts'
 import type { ByteRange } from '../requests/byte-range.ts'
 import { BufferPool } from './buffer-pool.ts'
-import { type Chunk, SharedChunks } from './shared-chunks.ts'
+import { type PooledChunk, SharedChunkCache } from './shared-chunks.ts'
 
 /** The bytes to write, and what to call as they are sent. */
-export interface BodyPart extends ByteRange {
+export interface ResponseBodyRange extends ByteRange {
   /** Called with the size of each completed write to the socket. */
   readonly onSent: (bytes: number) => void
 }
 
-export interface BodySource extends BlobReader {
+export interface ResponseBodySource extends BlobReader {
   /** For a stored blob, as in `OpenBlob`: downloads of the same file share their reads. */
   readonly fileId?: string
   /** For a blob that is still growing: resolves when a `read` at `position` would wait only for the disk. */
@@ -30,7 +30,7 @@ const SMALL_WRITE_BYTES = 64 * 1024
 
 const CLIENT_DISCONNECTED = new Error('the client disconnected')
 
-const chunks = new SharedChunks(new BufferPool({ buffers: 48, bufferBytes: CHUNK_BYTES }), { maxReserved: 32 })
+const chunks = new SharedChunkCache(new BufferPool({ buffers: 48, bufferBytes: CHUNK_BYTES }), { maxReserved: 32 })
 /** The running downloads of each file. A later group gets a new `id`, so it never sees chunks read long ago. */
 const groups = new Map<string | Download, Group>()
 let nextGroupId = 0
@@ -48,7 +48,11 @@ interface Group {
  * for a complete one. Returns early if the client disconnects.
  * @throws the errors of `blob`, or MirrorError `STORAGE_FAILED` if it is too short
  */
-export async function writeBlob(outgoing: ServerResponse, blob: BodySource, part: BodyPart): Promise<void> {
+export async function streamBlobToResponse(
+  outgoing: ServerResponse,
+  blob: ResponseBodySource,
+  part: ResponseBodyRange,
+): Promise<void> {
   try {
     using download = new Download(outgoing, blob, part)
     await download.send()
@@ -62,13 +66,13 @@ export async function writeBlob(outgoing: ServerResponse, blob: BodySource, part
 /** One body on its way to a client. Its methods reject with `CLIENT_DISCONNECTED` if the connection closes. */
 class Download implements Disposable {
   readonly #outgoing: ServerResponse
-  readonly #blob: BodySource
-  readonly #part: BodyPart
+  readonly #blob: ResponseBodySource
+  readonly #part: ResponseBodyRange
   readonly #group: Group
   #position: number
   #copy: Buffer | undefined
 
-  constructor(outgoing: ServerResponse, blob: BodySource, part: BodyPart) {
+  constructor(outgoing: ServerResponse, blob: ResponseBodySource, part: ResponseBodyRange) {
     this.#outgoing = outgoing
     this.#blob = blob
     this.#part = part
@@ -106,7 +110,7 @@ class Download implements Disposable {
   }
 
   /** The next bytes; none at the end of the blob. */
-  async #read(): Promise<Chunk> {
+  async #read(): Promise<PooledChunk> {
     const blob = this.#blob
     const position = this.#position
     const readable = blob.whenReadable?.(position)
@@ -116,7 +120,7 @@ class Download implements Disposable {
   }
 
   /** Like `#read`, but from an aligned chunk that other downloads can share. */
-  async #readShared(): Promise<Chunk> {
+  async #readShared(): Promise<PooledChunk> {
     // If neither the disk nor the plain socket causes a wait, one download would monopolize the event loop.
     if (!this.#isEncrypted) await nextTurn()
     const offset = this.#position % CHUNK_BYTES
@@ -135,7 +139,7 @@ class Download implements Disposable {
   }
 
   /** Advances the position synchronously. */
-  async #sendDirectly(chunk: Chunk): Promise<void> {
+  async #sendDirectly(chunk: PooledChunk): Promise<void> {
     using _chunk = chunk
     const { bytes } = chunk
     const step = this.#isEncrypted && downloads > MAX_WHOLE_CHUNKS ? SMALL_WRITE_BYTES : CHUNK_BYTES
@@ -144,7 +148,7 @@ class Download implements Disposable {
   }
 
   /** Releases the chunk as soon as the socket is full. The rest is read again later. */
-  async #sendCopies(chunk: Chunk): Promise<void> {
+  async #sendCopies(chunk: PooledChunk): Promise<void> {
     using _chunk = chunk
     this.#copy ??= Buffer.allocUnsafeSlow(SMALL_WRITE_BYTES)
     for (let offset = 0; offset < chunk.bytes.length; offset += SMALL_WRITE_BYTES) {

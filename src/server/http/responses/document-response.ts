@@ -1,33 +1,33 @@
 import type { Context } from 'hono'
 import type { CacheResult } from '../../mirror/call.ts'
-import { cacheControl, viewOf } from '../requests/caller.ts'
-import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import type { HotDocuments } from './hot-documents.ts'
-import { acceptedBy, RenderedDocument } from './rendered-document.ts'
+import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
+import type { HotResponseCache } from './hot-documents.ts'
+import { parseNegotiationHeaders, RenderedJsonResponse } from './rendered-document.ts'
 
 /**
  * Sends JSON metadata, compressed if the client accepts gzip. With `responseCache`, the response is cached while it is
  * current. `vary` lists the request headers that it depends on, which `getResponseCacheKey` must cover.
  */
-export function sendDocument(
-  context: Context<HttpEnv>,
+export function sendMetadataResponse(
+  context: Context<HonoNodeEnv>,
   result: CacheResult<unknown>,
-  responseCache?: HotDocuments,
+  responseCache?: HotResponseCache,
   vary?: readonly string[],
 ): Response {
   const { outcome, reason, staleForMs, isCurrent } = result
   const { incoming } = context.env
-  const exchange = exchangeOf(incoming)
+  const exchange = getHttpExchange(incoming)
   exchange.outcome = outcome
   if (reason !== undefined) exchange.error = reason
   if (staleForMs !== undefined) exchange.staleForMs = staleForMs
-  const document = new RenderedDocument(result, cacheControl(context, 'document'), vary)
+  const document = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
   if (responseCache !== undefined && isCurrent !== undefined) {
     const { route, fields } = exchange
-    responseCache.store(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })
+    responseCache.store(getCallerView(context), incoming, { document, isCurrent, outcome, route, fields })
   }
   const { headers, bytes } = document
-  const { ifNoneMatch, gzip } = acceptedBy(incoming)
+  const { ifNoneMatch, gzip } = parseNegotiationHeaders(incoming)
   if (document.matches(ifNoneMatch)) return context.body(null, 304, headers)
   const compressed = gzip ? document.compressed : undefined
   const encoding = compressed === undefined ? {} : { 'Content-Encoding': 'gzip' }

@@ -1,6 +1,6 @@
-import { type ErrorCode, isMirrorError, isRefusal, MirrorError } from '../../../base/errors.ts'
-import type { Caller } from '../../access/gate.ts'
-import { reasonPhrase } from './reason-phrase.ts'
+import { type ErrorCode, isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
+import type { RequestCaller } from '../../access/gate.ts'
+import { formatHttpReasonPhrase } from './reason-phrase.ts'
 
 /** The HTTP status of each error code. No other file decides one. */
 const STATUS: Readonly<Record<ErrorCode, number>> = {
@@ -90,12 +90,12 @@ export interface ErrorResponse {
 }
 
 /** True if the error means "not found here", so that clients may try another source. */
-export function isAbsence(error: unknown): error is MirrorError {
+export function mapsToHttp404(error: unknown): error is MirrorError {
   return isMirrorError(error) && STATUS[error.code] === 404
 }
 
 /** The JSON body of an error response. */
-export interface ErrorDocument {
+export interface ErrorResponseBody {
   /** What happened, why, and what to do, for people. */
   readonly error: string
   /** A code of `errors.ts`, or `UNEXPECTED`. */
@@ -110,7 +110,7 @@ export interface ErrorDocument {
 }
 
 /** The JSON body for any error. The message of an unexpected error is omitted, because it may contain anything. */
-export function errorDocument(error: unknown, requestId: string): ErrorDocument {
+export function toErrorResponseBody(error: unknown, requestId: string): ErrorResponseBody {
   if (!isMirrorError(error)) {
     const message = "an unexpected error; search the mirror's log for this request id"
     return { error: message, code: 'UNEXPECTED', request_id: requestId }
@@ -130,8 +130,8 @@ export function errorDocument(error: unknown, requestId: string): ErrorDocument 
   }
 }
 
-export interface ErrorRecipient {
-  readonly caller?: Caller | undefined
+export interface ErrorResponseOptions {
+  readonly caller?: RequestCaller | undefined
   /** The client retries after any 5xx. */
   readonly retriesServerErrors?: boolean
   /** The client prints a body of plain text, but no JSON. */
@@ -139,18 +139,18 @@ export interface ErrorRecipient {
 }
 
 /** The response for any error; a bug is a 500. */
-export function errorResponse(
+export function toErrorResponse(
   error: unknown,
   requestId: string,
-  { caller, retriesServerErrors = false, printsText = false }: ErrorRecipient = {},
+  { caller, retriesServerErrors = false, printsText = false }: ErrorResponseOptions = {},
 ): ErrorResponse {
-  const document = errorDocument(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
+  const document = toErrorResponseBody(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
   const body = printsText ? `terramirror: ${document.error}\n` : JSON.stringify(document)
   const status = toHttpStatus(error, retriesServerErrors)
   const cause = isMirrorError(error) ? document.error : `request ${requestId}`
   return {
     status,
-    reasonPhrase: reasonPhrase(status, `${document.code}: ${cause}`),
+    reasonPhrase: formatHttpReasonPhrase(status, `${document.code}: ${cause}`),
     headers: {
       'Content-Type': printsText ? 'text/plain; charset=utf-8' : 'application/json',
       'Content-Length': String(Buffer.byteLength(body)),
@@ -173,7 +173,7 @@ function withoutTotals(error: unknown): unknown {
 
 function toHttpStatus(error: unknown, retriesServerErrors: boolean): number {
   if (!isMirrorError(error)) return 500
-  return retriesServerErrors && isRefusal(error) ? NON_RETRIED_STATUS : STATUS[error.code]
+  return retriesServerErrors && isVerificationError(error) ? NON_RETRIED_STATUS : STATUS[error.code]
 }
 
 /** Basic makes browsers and git prompt for a password. The admin API does not accept it. */

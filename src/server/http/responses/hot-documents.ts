@@ -1,13 +1,13 @@
 import type { IncomingMessage } from 'node:http'
 import { LRUCache } from 'lru-cache'
 import type { CacheOutcome } from '../../mirror/call.ts'
-import type { View } from '../../mirror/view.ts'
-import { prefersOnlyZh } from '../requests/client-program.ts'
-import type { RequestAccount, Tally } from '../requests/request-account.ts'
-import type { Accepted, RenderedDocument } from './rendered-document.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { prefersOnlyZhHashes } from '../requests/client-program.ts'
+import type { FastPathHitRecorder, RequestRecorder } from '../requests/request-account.ts'
+import type { NegotiationHeaders, RenderedJsonResponse } from './rendered-document.ts'
 
 /** A response in one encoding, with everything that stays the same each time it is sent. */
-export interface Representation {
+export interface CachedResponseVariant {
   readonly status: 200 | 304
   /** Alternating names and values. It ends with the name `X-Request-Id`, whose value the sender appends. */
   readonly headers: readonly string[]
@@ -15,12 +15,12 @@ export interface Representation {
   readonly head: string
   /** One character per byte, so that head and body are sent in one write. */
   readonly body: string
-  readonly recordHit: Tally
+  readonly recordHit: FastPathHitRecorder
 }
 
 /** A rendered response, with the fields under which requests for it are logged and counted. */
-export interface HotDocument {
-  readonly document: RenderedDocument
+export interface CacheableResponse {
+  readonly document: RenderedJsonResponse
   /** See `CacheResult.isCurrent`. */
   readonly isCurrent: () => boolean
   readonly outcome: CacheOutcome
@@ -36,16 +36,16 @@ const ENTRY_BYTES = 4_096
  * Recently rendered metadata responses, keyed by view, client type, `Host` and exact path. A hit therefore means that
  * the app has accepted the same request before. Limited in bytes. Entries that are no longer current are misses.
  */
-export class HotDocuments {
+export class HotResponseCache {
   readonly #entries = new LRUCache<string, Entry>({ maxSize: MAX_BYTES })
-  readonly #recorder: RequestAccount
+  readonly #recorder: RequestRecorder
 
-  constructor(recorder: RequestAccount) {
+  constructor(recorder: RequestRecorder) {
     this.#recorder = recorder
   }
 
   /** The cached response in an encoding that the client accepts, if it is still current. */
-  find(key: string, accepted: Accepted): Representation | undefined {
+  find(key: string, accepted: NegotiationHeaders): CachedResponseVariant | undefined {
     const entry = this.#entries.get(key)
     if (entry === undefined) return undefined
     if (entry.isCurrent()) return entry.selectVariant(accepted)
@@ -53,27 +53,29 @@ export class HotDocuments {
     return undefined
   }
 
-  store(view: View, incoming: IncomingMessage, response: HotDocument): void {
+  store(view: CallerView, incoming: IncomingMessage, response: CacheableResponse): void {
     // Query strings are ignored, so one response could otherwise fill the cache with keys.
     if (incoming.url?.includes('?')) return
     const entry = new Entry(response, this.#recorder)
-    this.#entries.set(keyOf(view, incoming), entry, { size: ENTRY_BYTES + 4 * response.document.bytes.length })
+    this.#entries.set(getResponseCacheKey(view, incoming), entry, {
+      size: ENTRY_BYTES + 4 * response.document.bytes.length,
+    })
   }
 }
 
-export function keyOf({ id }: View, { headers, url }: IncomingMessage): string {
-  return `${id} ${prefersOnlyZh(headers['user-agent'])} ${headers.host} ${url}`
+export function getResponseCacheKey({ id }: CallerView, { headers, url }: IncomingMessage): string {
+  return `${id} ${prefersOnlyZhHashes(headers['user-agent'])} ${headers.host} ${url}`
 }
 
 class Entry {
   readonly isCurrent: () => boolean
-  readonly #response: HotDocument
-  readonly #recorder: RequestAccount
-  readonly #plain: Representation
-  readonly #unmodified: Representation
-  #compressed: Representation | undefined
+  readonly #response: CacheableResponse
+  readonly #recorder: RequestRecorder
+  readonly #plain: CachedResponseVariant
+  readonly #unmodified: CachedResponseVariant
+  #compressed: CachedResponseVariant | undefined
 
-  constructor(response: HotDocument, recorder: RequestAccount) {
+  constructor(response: CacheableResponse, recorder: RequestRecorder) {
     this.isCurrent = response.isCurrent
     this.#response = response
     this.#recorder = recorder
@@ -81,7 +83,7 @@ class Entry {
     this.#unmodified = this.#createVariant(304, response.document.headers, Buffer.alloc(0))
   }
 
-  selectVariant({ ifNoneMatch, gzip }: Accepted): Representation {
+  selectVariant({ ifNoneMatch, gzip }: NegotiationHeaders): CachedResponseVariant {
     const { document } = this.#response
     if (document.matches(ifNoneMatch)) return this.#unmodified
     const compressed = gzip ? document.compressed : undefined
@@ -90,7 +92,7 @@ class Entry {
     return this.#compressed
   }
 
-  #createVariant(status: 200 | 304, fixed: Readonly<Record<string, string>>, bytes: Buffer): Representation {
+  #createVariant(status: 200 | 304, fixed: Readonly<Record<string, string>>, bytes: Buffer): CachedResponseVariant {
     const { route, fields, outcome } = this.#response
     const all = { ...fixed, ...(status === 200 ? { 'Content-Length': String(bytes.length) } : {}) }
     const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)

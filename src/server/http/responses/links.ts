@@ -1,11 +1,11 @@
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { escapeSubfolder } from '../../../terraform/protocol/module-source.ts'
+import { escapeSubdirectory } from '../../../terraform/protocol/module-source.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { DownloadLinks } from '../../../terraform/protocol/provider-registry.ts'
+import type { ProviderDownloadLinks } from '../../../terraform/protocol/provider-registry.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { SignedLink } from '../../access/gate.ts'
-import type { ModulePointer } from '../../mirror/modules/module-archives.ts'
+import type { ModuleArchiveLocation } from '../../mirror/modules/module-archives.ts'
 
 /**
  * Every URL that this mirror sends is built here. URLs are relative to the response that contains them, so that they
@@ -16,13 +16,13 @@ import type { ModulePointer } from '../../mirror/modules/module-archives.ts'
  */
 
 /** Path of the network mirror's base URL. */
-export const NETWORK_MIRROR_BASE = '/providers/'
+export const NETWORK_MIRROR_BASE_PATH = '/providers/'
 /** The same protocol, with uncompressed archives where they are ready. */
-export const UNCOMPRESSED_BASE = '/providers-uncompressed/'
+export const UNCOMPRESSED_MIRROR_BASE_PATH = '/providers-uncompressed/'
 /** Path of the module registry's base URLs, one below it for each origin. */
-export const MODULE_REGISTRY_BASE = '/v1/modules/'
+export const MODULE_REGISTRY_BASE_PATH = '/v1/modules/'
 /** Path of the provider registry's base URLs, one below it for each origin. */
-export const PROVIDER_REGISTRY_BASE = '/v1/providers/'
+export const PROVIDER_REGISTRY_BASE_PATH = '/v1/providers/'
 
 /**
  * Where `VERSION.json` points for an archive: only unreserved characters and percent encoding,
@@ -30,7 +30,7 @@ export const PROVIDER_REGISTRY_BASE = '/v1/providers/'
  * Version and platform have their own segments; the file name is for people and is never parsed.
  * The link to an uncompressed copy also has the digest of its original, so that its bytes never change.
  */
-export function archiveLink(
+export function formatProviderArchiveLink(
   address: ProviderAddress,
   version: Version,
   platform: Platform,
@@ -52,11 +52,11 @@ export function archiveLink(
  * client gets the matching files or a 404, even if the release changes between requests. A file that the origin lists
  * but does not have is a 404 too.
  */
-export function downloadLinks(
+export function buildProviderDownloadLinks(
   { address, version, platform }: { address: ProviderAddress; version: Version; platform: Platform },
   { sums = 'none', signature = 'none' }: { sums?: string; signature?: string },
   signed?: SignedLink,
-): DownloadLinks {
+): ProviderDownloadLinks {
   const name = `terraform-provider-${address.type}_${version}_SHA256SUMS`
   const link = (...segments: string[]): string =>
     ['..', '..', ...signatureSegments(signed), ...segments.map(encodeURIComponent)].join('/')
@@ -71,15 +71,15 @@ export function downloadLinks(
  * The value of `X-Terraform-Get` for a module: its archive, the digest for clients to verify, and the subdirectory.
  * There is no digest while the archive is being fetched. Clients detect the format from the file extension.
  */
-export function moduleLocation({ digest, subfolder }: ModulePointer, signed?: SignedLink): string {
+export function formatModuleDownloadLink({ digest, subfolder }: ModuleArchiveLocation, signed?: SignedLink): string {
   const base = ['.', ...signatureSegments(signed)].join('/')
-  const directory = subfolder === '' ? '' : `//${escapeSubfolder(subfolder)}`
+  const directory = subfolder === '' ? '' : `//${escapeSubdirectory(subfolder)}`
   if (digest === undefined) return `${base}/archive/module.tar.gz${directory}`
   return `${base}/archives/${digest}/module.tar.gz${directory}?checksum=sha256:${digest}`
 }
 
 /** Where a service discovery document points for the services of an origin; `base` leads to the root of the mirror. */
-export function discoveryLinks(
+export function buildServiceDiscoveryLinks(
   origin: Hostname,
   base: string,
 ): { readonly providers: string; readonly modules: string } {

@@ -7,7 +7,7 @@ const MAX_LENGTH = 200
  * The text after the status code: the standard phrase and the cause, as in `Bad Gateway (SIGNATURE_INVALID: …)`. Only
  * printable ASCII, because clients and proxies disagree about other characters (RFC 9112, section 4).
  */
-export function reasonPhrase(status: number, cause: string): string {
+export function formatHttpReasonPhrase(status: number, cause: string): string {
   return `${STATUS_CODES[status] ?? 'Error'} (${shorten(toAscii(cause))})`
 }
 

@@ -6,19 +6,19 @@ import type { CacheResult } from '../../mirror/call.ts'
 /** Smaller bodies fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
 
-export interface Accepted {
+export interface NegotiationHeaders {
   readonly ifNoneMatch: string | undefined
   readonly gzip: boolean
 }
 
-export function acceptedBy({ headers }: IncomingMessage): Accepted {
+export function parseNegotiationHeaders({ headers }: IncomingMessage): NegotiationHeaders {
   const accepted = String(headers['accept-encoding'] ?? '')
   const gzip = accepted === 'gzip' || /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/i.test(accepted)
   return { ifNoneMatch: headers['if-none-match'], gzip }
 }
 
 /** A serialized JSON body with its headers. */
-export class RenderedDocument {
+export class RenderedJsonResponse {
   readonly bytes: Buffer<ArrayBuffer>
   /** Without headers that depend on the request or on the encoding. */
   readonly headers: Readonly<Record<string, string>>

@@ -1,14 +1,14 @@
 import type { BufferPool } from './buffer-pool.ts'
 
 /** Bytes in a buffer of the pool. They stay valid until this is disposed of; doing that again has no effect. */
-export interface Chunk extends Disposable {
+export interface PooledChunk extends Disposable {
   readonly bytes: Buffer
   /** Tries to reserve the chunk for as long as a client takes. If it fails, dispose of the chunk before waiting. */
   reserve(): boolean
 }
 
 /** Fills a buffer from its start, and returns the number of bytes. */
-export type Fill = (buffer: Buffer) => Promise<number>
+export type BufferFiller = (buffer: Buffer) => Promise<number>
 
 interface Entry {
   readonly key: string | undefined
@@ -25,7 +25,7 @@ interface Filled {
  * Lets concurrent downloads of one file share their reads, as when all jobs of a pipeline install the same provider. An
  * unused chunk stays until its buffer is needed, so that clients that lag a little can catch up.
  */
-export class SharedChunks {
+export class SharedChunkCache {
   readonly #pool: BufferPool
   readonly #maxReserved: number
   readonly #byKey = new Map<string | undefined, Entry>()
@@ -44,7 +44,7 @@ export class SharedChunks {
    * key, the chunk is not shared. The caller must dispose of it.
    * @throws the errors of `fill`
    */
-  async get(key: string | undefined, fill: Fill): Promise<Chunk> {
+  async get(key: string | undefined, fill: BufferFiller): Promise<PooledChunk> {
     const entry = this.#byKey.get(key) ?? { key, filled: this.#fill(key, fill), users: 0 }
     if (key !== undefined) this.#byKey.set(key, entry)
     this.#unused.delete(entry)
@@ -61,7 +61,7 @@ export class SharedChunks {
     }
   }
 
-  async #fill(key: string | undefined, fill: Fill): Promise<Filled> {
+  async #fill(key: string | undefined, fill: BufferFiller): Promise<Filled> {
     const [oldest] = this.#pool.available > 0 ? [] : this.#unused
     if (oldest !== undefined) this.#drop(...oldest)
     const buffer = await this.#pool.acquire()

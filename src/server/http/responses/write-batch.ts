@@ -4,7 +4,7 @@ import type { Socket } from 'node:net'
  * Writes the short responses of one event loop tick together, after all its reads. That takes a fifth less CPU time
  * than alternating reads and writes.
  */
-export class WriteBatch {
+export class SocketWriteBatch {
   #waiting = new Map<Socket, string>()
 
   /** Whether a response for this socket is waiting. */

@@ -10,7 +10,7 @@ const BASES_WITHOUT_ORIGIN = [
  * Adds an origin to a registry path that names none, such as `/v1/providers/acme/widget/versions`. Tools request
  * these if they know a registry only by its address and do no service discovery. All other paths stay as they are.
  */
-export function addDefaultOrigin(path: string, findOrigin: () => Hostname | undefined): string {
+export function addDefaultOriginToPath(path: string, findOrigin: () => Hostname | undefined): string {
   const [base] = BASES_WITHOUT_ORIGIN.flatMap((pattern) => pattern.exec(path)?.[0] ?? [])
   const origin = base && findOrigin()
   return !origin ? path : `${base}${encodeURIComponent(origin)}/${path.slice(base.length)}`

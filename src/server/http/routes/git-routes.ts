@@ -4,17 +4,17 @@ import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { ERROR_CODE_HEADER, UNFETCHABLE } from '../../../terraform/protocol/client-profile.ts'
+import { ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Repositories } from '../../mirror/repositories/repositories.ts'
-import { cacheControl, viewOf } from '../requests/caller.ts'
-import { waitInSilence } from '../requests/client-call.ts'
-import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import { GitRequestBodies } from '../requests/git-request-body.ts'
-import { errorResponse } from '../responses/error-response.ts'
+import type { GitRepositoryService } from '../../mirror/repositories/repositories.ts'
+import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { withoutIdleTimeout } from '../requests/client-call.ts'
+import { getHttpExchange, type HonoNodeEnv, type HttpExchange, recordMatchedRoute } from '../requests/exchange.ts'
+import { GitRequestBodyReader } from '../requests/git-request-body.ts'
+import { toErrorResponse } from '../responses/error-response.ts'
 
-export const GIT_BASE = '/git/'
+export const GIT_BASE_PATH = '/git/'
 
 /** How long one response may take. */
 const MAX_RESPONSE_MS = 60 * 60_000
@@ -26,17 +26,17 @@ const MAX_STALL_MS = 60_000
  * that, and Terraform shows git's output. With `hasParent`, no error makes `exec` fall back to the origin.
  */
 export function createGitRoutes(
-  repositories: Repositories,
+  repositories: GitRepositoryService,
   { hasParent = false, maxStallMs = MAX_STALL_MS } = {},
-): Hono<HttpEnv> {
-  const routes = new Hono<HttpEnv>()
-  const bodyReader = new GitRequestBodies()
+): Hono<HonoNodeEnv> {
+  const routes = new Hono<HonoNodeEnv>()
+  const bodyReader = new GitRequestBodyReader()
 
   // A pipeline's jobs send their requests simultaneously. Handling all in one tick would delay metadata requests.
   routes.use((_context, next) => waitForOwnTick().then(next))
 
   routes.get('/:host/:path{.+}/info/refs', async (context) => {
-    const exchange = accountForRoute(context)
+    const exchange = recordMatchedRoute(context)
     if (context.req.query('service') !== 'git-upload-pack')
       throw new MirrorError(
         'METHOD_NOT_ALLOWED',
@@ -46,34 +46,34 @@ export function createGitRoutes(
         },
       )
     const { incoming } = context.env
-    const address = await waitInSilence(incoming, () =>
-      repositories.find(viewOf(context), parseRequestedRepository(context)),
+    const address = await withoutIdleTimeout(incoming, () =>
+      repositories.find(getCallerView(context), parseRequestedRepository(context)),
     )
     const revalidate = context.req.header(REVALIDATE_HEADER) === 'true'
-    exchange.outcome = await waitInSilence(incoming, () => repositories.refresh(address, { revalidate }))
+    exchange.outcome = await withoutIdleTimeout(incoming, () => repositories.refresh(address, { revalidate }))
     // All clients that waited for one fetch continue at the same moment.
     await waitForOwnTick()
     return await sendUploadPack(context, repositories, { address, body: undefined, maxStallMs })
   })
 
   routes.post('/:host/:path{.+}/git-upload-pack', async (context) => {
-    accountForRoute(context)
-    const address = await repositories.find(viewOf(context), parseRequestedRepository(context))
+    recordMatchedRoute(context)
+    const address = await repositories.find(getCallerView(context), parseRequestedRepository(context))
     using body = await bodyReader.read(context.env.incoming)
     return await sendUploadPack(context, repositories, { address, body: body.bytes, maxStallMs })
   })
 
   routes.onError((error, context) => {
-    const exchange = exchangeOf(context.env.incoming)
+    const exchange = getHttpExchange(context.env.incoming)
     exchange.error = challengeIfAnonymous(error, exchange)
-    const { status, reasonPhrase, headers, body } = errorResponse(exchange.error, exchange.id, {
+    const { status, reasonPhrase, headers, body } = toErrorResponse(exchange.error, exchange.id, {
       ...exchange,
       printsText: true,
     })
     if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
     const code = isMirrorError(exchange.error) ? exchange.error.code : undefined
-    const isShown = code !== undefined && !(hasParent && UNFETCHABLE.test(code))
+    const isShown = code !== undefined && !(hasParent && UNFETCHABLE_REPOSITORY_CODES.test(code))
     return new Response(body, { status, headers: { ...headers, ...(isShown && { [ERROR_CODE_HEADER]: code }) } })
   })
 
@@ -81,24 +81,24 @@ export function createGitRoutes(
 }
 
 /** True for the only POST that the public listener accepts. */
-export function isGitRequest({ method, url = '' }: IncomingMessage): boolean {
-  return method === 'POST' && url.startsWith(GIT_BASE) && url.endsWith('/git-upload-pack')
+export function isGitUploadPackPost({ method, url = '' }: IncomingMessage): boolean {
+  return method === 'POST' && url.startsWith(GIT_BASE_PATH) && url.endsWith('/git-upload-pack')
 }
 
-function parseRequestedRepository(context: Context<HttpEnv>): RepositoryAddress {
+function parseRequestedRepository(context: Context<HonoNodeEnv>): RepositoryAddress {
   const { host = '', path = '' } = context.req.param() as Record<string, string>
   const address = parseRepositoryAddress(host, path)
-  exchangeOf(context.env.incoming).fields.repository = `${address.host}/${address.path}`
+  getHttpExchange(context.env.incoming).fields.repository = `${address.host}/${address.path}`
   return address
 }
 
 async function sendUploadPack(
-  context: Context<HttpEnv>,
-  repositories: Repositories,
+  context: Context<HonoNodeEnv>,
+  repositories: GitRepositoryService,
   { address, body, maxStallMs }: { address: RepositoryAddress; body: Buffer | undefined; maxStallMs: number },
 ): Promise<Response> {
   const { incoming, outgoing } = context.env
-  const exchange = exchangeOf(incoming)
+  const exchange = getHttpExchange(incoming)
   const stop = new AbortController()
   const { signal } = stop
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
@@ -110,12 +110,12 @@ async function sendUploadPack(
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
   try {
-    await repositories.serveUploadPack(viewOf(context), address, { body, protocol, signal }, async (chunks) => {
+    await repositories.serveUploadPack(getCallerView(context), address, { body, protocol, signal }, async (chunks) => {
       // On timeout, Node closes the connection. It restores the usual timeout for the next request.
       outgoing.setTimeout(maxStallMs)
       outgoing.writeHead(200, {
         'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
-        'Cache-Control': cacheControl(context, 'document'),
+        'Cache-Control': getCacheControlHeader(context, 'document'),
         ...(exchange.outcome === undefined ? {} : { 'Terramirror-Cache': exchange.outcome }),
       })
       if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
@@ -150,7 +150,7 @@ function errorPacket(text: string): Response {
  * Git sends its token only after a 401, so anonymous callers get a 401 for every repository that they may not use,
  * whether or not it exists.
  */
-function challengeIfAnonymous(error: Error, { auth, caller }: Exchange): Error {
+function challengeIfAnonymous(error: Error, { auth, caller }: HttpExchange): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
   if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
   return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})

@@ -1,6 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { Call } from '../../mirror/call.ts'
+import type { RequestContext } from '../../mirror/call.ts'
 
 /** If less than this remains of a list's 8 s, two more sequential requests may not fit into the next 8 s. */
 const SLOW_IF_LEFT_MS = 4_500
@@ -12,9 +12,9 @@ const RESERVE_MS = 150
  * needs download metadata and then checksums, and OpenTofu neither waits longer nor retries. If it chooses another
  * version, the newest release still shows where the checksums are. `versions` is in ascending order. Never throws.
  */
-export async function giveHeadStart(
+export async function prefetchNewestReleaseIfSlow(
   versions: readonly Version[],
-  { deadline }: Call,
+  { deadline }: RequestContext,
   fetchRelease: (version: Version) => Promise<unknown>,
 ): Promise<void> {
   if (deadline.remainingMs() > SLOW_IF_LEFT_MS) return

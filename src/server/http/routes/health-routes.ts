@@ -1,27 +1,27 @@
 import { type Context, Hono } from 'hono'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 
-export type Lifecycle = 'starting' | 'ready' | 'program-missing' | 'draining'
+export type ReadinessState = 'starting' | 'ready' | 'program-missing' | 'draining'
 
 /**
  * `/healthz` (the process responds), `/readyz` (503 unless `ready`; origins do not matter, because a mirror
  * whose origin is down still serves what is cached) and `/metrics` (Prometheus).
  */
-export function createHealthRoutes(parts: { lifecycle: () => Lifecycle; metrics: Metrics }): Hono<HttpEnv> {
-  const routes = new Hono<HttpEnv>()
+export function createHealthRoutes(parts: { lifecycle: () => ReadinessState; metrics: Metrics }): Hono<HonoNodeEnv> {
+  const routes = new Hono<HonoNodeEnv>()
   routes.get('/healthz', (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     return sendWithLength(context, JSON.stringify({ status: 'ok' }), 'application/json')
   })
   routes.get('/readyz', (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const status = parts.lifecycle()
     return sendWithLength(context, JSON.stringify({ status }), 'application/json', status === 'ready' ? 200 : 503)
   })
   routes.get('/metrics', async (context) => {
-    if (accountForRoute(context).auth !== undefined) {
+    if (recordMatchedRoute(context).auth !== undefined) {
       const message =
         'with "auth", metrics are served only at /metrics on the admin listener, because they reveal origins and providers'
       throw new MirrorError('ITEM_NOT_FOUND', message, { item: 'metrics' })
@@ -32,14 +32,14 @@ export function createHealthRoutes(parts: { lifecycle: () => Lifecycle; metrics:
 }
 
 /** Sends all metrics in the text format of Prometheus. */
-export async function sendMetrics(context: Context<HttpEnv>, metrics: Metrics): Promise<Response> {
-  accountForRoute(context)
+export async function sendMetrics(context: Context<HonoNodeEnv>, metrics: Metrics): Promise<Response> {
+  recordMatchedRoute(context)
   return sendWithLength(context, await metrics.text(), metrics.contentType)
 }
 
 /** Sends a body with its length, so that HEAD has it too. */
 function sendWithLength(
-  context: Context<HttpEnv>,
+  context: Context<HonoNodeEnv>,
   body: string,
   contentType: string,
   status: 200 | 503 = 200,

@@ -1,26 +1,26 @@
 import { type Context, Hono } from 'hono'
 import { MirrorError } from '../../../base/errors.ts'
-import type { Installer } from '../../installer/installer.ts'
-import { baseUrlOf } from '../requests/base-url.ts'
-import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
-import { sendBody } from '../responses/archive-response.ts'
-import type { PageParts } from './page-routes.ts'
+import type { CliInstallerPackager } from '../../installer/installer.ts'
+import { getMirrorBaseUrl } from '../requests/base-url.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { sendBlobBody } from '../responses/archive-response.ts'
+import type { PageRouteParts } from './page-routes.ts'
 
 /** The content of a path changes with every upgrade of the mirror. */
 const HEADERS = { 'Cache-Control': 'no-store', 'X-Content-Type-Options': 'nosniff' }
 const ARCHIVES = ['terramirror.tgz', 'node.tgz', 'glibc.tgz'] as const
 
 /** These paths need no credentials, because a job needs the command to get its token. */
-export const INSTALLER_PATH = /^\/install(?:\.sh|\/[a-z]+\.tgz)(?:\?|$)/
+export const INSTALLER_PATH_PATTERN = /^\/install(?:\.sh|\/[a-z]+\.tgz)(?:\?|$)/
 
-export interface InstallerRouteParts extends Pick<PageParts, 'publicUrl' | 'caPem'> {
+export interface InstallerRouteParts extends Pick<PageRouteParts, 'publicUrl' | 'caPem'> {
   /** Loads its code at the first call. Undefined if the operator has turned it off. */
-  readonly installer: () => Promise<Installer> | undefined
+  readonly installer: () => Promise<CliInstallerPackager> | undefined
 }
 
 /** `/install.sh` and the archives that it downloads. */
-export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HttpEnv> {
-  const routes = new Hono<HttpEnv>()
+export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HonoNodeEnv> {
+  const routes = new Hono<HonoNodeEnv>()
   routes.get('/install.sh', async (context) => {
     const { installer, mirror } = await beginInstallerRequest(context, parts)
     return context.text(await installer.renderScript(mirror), 200, HEADERS)
@@ -33,15 +33,18 @@ export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HttpEnv>
       const headers = { ...HEADERS, 'Content-Type': 'application/gzip', 'Content-Length': String(archive.size) }
       if (context.req.method === 'HEAD') return new Response(null, { headers })
       context.env.outgoing.writeHead(200, headers)
-      return await sendBody(context, archive, { start: 0, end: archive.size })
+      return await sendBlobBody(context, archive, { start: 0, end: archive.size })
     })
   }
   return routes
 }
 
-async function beginInstallerRequest(context: Context<HttpEnv>, { publicUrl, caPem, ...parts }: InstallerRouteParts) {
-  accountForRoute(context)
-  const url = baseUrlOf(context, publicUrl)
+async function beginInstallerRequest(
+  context: Context<HonoNodeEnv>,
+  { publicUrl, caPem, ...parts }: InstallerRouteParts,
+) {
+  recordMatchedRoute(context)
+  const url = getMirrorBaseUrl(context, publicUrl)
   // Whoever sends this header changes only their own response.
   if (publicUrl === undefined && context.req.header('x-forwarded-proto') === 'https') url.protocol = 'https:'
   const installer = await parts.installer()

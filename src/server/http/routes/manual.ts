@@ -11,7 +11,7 @@ const PAGES: readonly ManualPage[] = [
 ]
 
 /** Files outside of `docs/` that the pages link to. */
-export const OTHER_FILES = [
+export const EXTRA_MANUAL_FILES = [
   'README.md',
   'CHANGELOG.md',
   'CONTRIBUTING.md',
@@ -63,7 +63,7 @@ export interface ManualPage {
 }
 
 /** The documentation that is installed with the program. */
-export class Manual {
+export class InstalledManual {
   readonly #root: URL
   /** All files, including those that only other pages link to. */
   readonly paths: readonly string[]
@@ -77,21 +77,21 @@ export class Manual {
   }
 
   /** Lists `docs/` below `root`, which ends with `/`. Without that directory there are no pages. */
-  static async open(root: URL): Promise<Manual> {
+  static async open(root: URL): Promise<InstalledManual> {
     const present = await readdir(new URL('docs/', root), { recursive: true }).catch((): string[] => [])
     const pages = present.filter((name) => /\.(?:md|png|svg)$/.test(name)).map((name) => `docs/${name}`)
-    return new Manual(root, [...OTHER_FILES, ...pages])
+    return new InstalledManual(root, [...EXTRA_MANUAL_FILES, ...pages])
   }
 
   /** Reads a file by its path below the root, such as `docs/limits.md`. Undefined if it is not in the manual. */
   async read(path: string): Promise<Buffer<ArrayBuffer> | undefined> {
-    const [current = ''] = currentPath(path).split('#')
+    const [current = ''] = resolveMovedManualPage(path).split('#')
     if (!this.paths.includes(current)) return undefined
     return readFile(new URL(current, this.#root)).catch(() => undefined)
   }
 }
 
 /** The path that a page has today. For a page that became a section of another, it ends with `#` and that section. */
-export function currentPath(path: string): string {
+export function resolveMovedManualPage(path: string): string {
   return RENAMED[path] ?? path.replace(/^docs\/adr\//, 'docs/internals/adr/')
 }

@@ -5,17 +5,17 @@ import {
   type ModuleAddress,
   parseModuleAddress,
 } from '../../../terraform/protocol/module-address.ts'
-import { moduleVersionsDocument } from '../../../terraform/protocol/module-registry.ts'
+import { buildModuleVersionsResponse } from '../../../terraform/protocol/module-registry.ts'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { Modules } from '../../mirror/modules/modules.ts'
-import { completeLink } from '../requests/base-url.ts'
-import { cacheControl, signLink, viewOf } from '../requests/caller.ts'
-import { archiveCallOf, callOf, waitInSilence } from '../requests/client-call.ts'
-import { accountForRoute, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import { headArchive, sendArchive } from '../responses/archive-response.ts'
-import { sendDocument } from '../responses/document-response.ts'
-import { moduleLocation } from '../responses/links.ts'
+import type { ModuleService } from '../../mirror/modules/modules.ts'
+import { toAbsoluteLinkIfPublic } from '../requests/base-url.ts'
+import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
+import { createClientRequestContext, createModuleArchiveContext, withoutIdleTimeout } from '../requests/client-call.ts'
+import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { respondToArchiveHead, sendArchive } from '../responses/archive-response.ts'
+import { sendMetadataResponse } from '../responses/document-response.ts'
+import { formatModuleDownloadLink } from '../responses/links.ts'
 
 const MEDIA_TYPE = 'application/gzip'
 /** A module archive is sent only once it is complete. */
@@ -26,63 +26,67 @@ const RESPONSE_OPTIONS = { allowsUnconditionalRanges: true, mediaType: MEDIA_TYP
  * its location points to. Locations carry the digest once it is known, so that clients check what they get.
  */
 export function createModuleRegistryRoutes(parts: {
-  modules: Modules
+  modules: ModuleService
   instanceId: string
   publicUrl: string | undefined
-}): Hono<HttpEnv> {
+}): Hono<HonoNodeEnv> {
   const { modules, instanceId, publicUrl } = parts
-  const routes = new Hono<HttpEnv>()
+  const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const result = await modules.describeVersions(
-      viewOf(context),
+      getCallerView(context),
       parseRequestedModule(context),
-      callOf(context, instanceId),
+      createClientRequestContext(context, instanceId),
     )
-    return sendDocument(context, { ...result, value: moduleVersionsDocument(result.value) })
+    return sendMetadataResponse(context, { ...result, value: buildModuleVersionsResponse(result.value) })
   })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
-    const exchange = accountForRoute(context)
+    const exchange = recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const { value, outcome, reason } = await modules.locate(viewOf(context), id, callOf(context, instanceId))
-    const signed = signLink(context, formatLinkScope(id, value.digest))
+    const { value, outcome, reason } = await modules.locate(
+      getCallerView(context),
+      id,
+      createClientRequestContext(context, instanceId),
+    )
+    const signed = signLinkForCaller(context, formatLinkScope(id, value.digest))
     exchange.outcome = outcome
     if (reason !== undefined) exchange.error = reason
     return context.body(null, 204, {
-      'X-Terraform-Get': completeLink(context, publicUrl, moduleLocation(value, signed)),
-      'Cache-Control': cacheControl(context, 'document'),
+      'X-Terraform-Get': toAbsoluteLinkIfPublic(context, publicUrl, formatModuleDownloadLink(value, signed)),
+      'Cache-Control': getCacheControlHeader(context, 'document'),
       'Terramirror-Cache': outcome,
     })
   })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/archives/:digest/:filename', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
     const digest = assertSha256(context.req.param('digest'))
-    const view = viewOf(context, formatLinkScope(id, digest))
+    const view = getCallerView(context, formatLinkScope(id, digest))
     if (context.req.method === 'HEAD')
-      return headArchive(context, await modules.describeArchive(view, id, digest), RESPONSE_OPTIONS)
-    const call = archiveCallOf(context, instanceId)
+      return respondToArchiveHead(context, await modules.describeArchive(view, id, digest), RESPONSE_OPTIONS)
+    const call = createModuleArchiveContext(context, instanceId)
     const open = () => modules.openArchive(view, id, digest, call)
-    return sendArchive(context, await waitInSilence(context.env.incoming, open), RESPONSE_OPTIONS)
+    return sendArchive(context, await withoutIdleTimeout(context.env.incoming, open), RESPONSE_OPTIONS)
   })
 
   // Clients are sent here while the archive is being fetched.
   routes.get('/:hostname/:namespace/:name/:system/:version/archive/:filename', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const view = viewOf(context, formatLinkScope(id, undefined))
+    const view = getCallerView(context, formatLinkScope(id, undefined))
     if (context.req.method !== 'HEAD') {
-      const call = archiveCallOf(context, instanceId)
+      const call = createModuleArchiveContext(context, instanceId)
       const open = () => modules.openLatestArchive(view, id, call)
-      return sendArchive(context, await waitInSilence(context.env.incoming, open), RESPONSE_OPTIONS)
+      return sendArchive(context, await withoutIdleTimeout(context.env.incoming, open), RESPONSE_OPTIONS)
     }
     const record = await modules.find(view, id)
-    const headers = { 'Content-Type': MEDIA_TYPE, 'Cache-Control': cacheControl(context, 'document') }
+    const headers = { 'Content-Type': MEDIA_TYPE, 'Cache-Control': getCacheControlHeader(context, 'document') }
     if (record === undefined) return new Response(null, { headers })
-    return headArchive(context, await modules.describeArchive(view, id, record.state.digest), RESPONSE_OPTIONS)
+    return respondToArchiveHead(context, await modules.describeArchive(view, id, record.state.digest), RESPONSE_OPTIONS)
   })
 
   return routes
@@ -97,10 +101,10 @@ function formatLinkScope(id: ModuleId, digest: string | undefined): string {
  * Only an address that parses is logged.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-function parseRequestedModule(context: Context<HttpEnv>): ModuleAddress {
+function parseRequestedModule(context: Context<HonoNodeEnv>): ModuleAddress {
   const { hostname = '', namespace = '', name = '', system = '' } = context.req.param() as Record<string, string>
   const address = parseModuleAddress({ hostname, namespace, name, targetSystem: system })
-  exchangeOf(context.env.incoming).fields.module = formatModuleAddress(address)
+  getHttpExchange(context.env.incoming).fields.module = formatModuleAddress(address)
   return address
 }
 
@@ -108,9 +112,9 @@ function parseRequestedModule(context: Context<HttpEnv>): ModuleAddress {
  * Accepts any spelling of the version.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-function parseRequestedModuleVersion(context: Context<HttpEnv>): ModuleId {
+function parseRequestedModuleVersion(context: Context<HonoNodeEnv>): ModuleId {
   const address = parseRequestedModule(context)
   const version = assertItemVersion('module', context.req.param('version') ?? '')
-  exchangeOf(context.env.incoming).fields.version = version
+  getHttpExchange(context.env.incoming).fields.version = version
   return { address, version }
 }

@@ -1,25 +1,30 @@
 import { Hono } from 'hono'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { HOPS_HEADER } from '../../../terraform/protocol/hops.ts'
-import { indexDocument, versionDocument } from '../../../terraform/protocol/network-mirror.ts'
+import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../terraform/protocol/network-mirror.ts'
 import type { PackageHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import { alsoWhile, type Call } from '../../mirror/call.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import type { UncompressedArchives } from '../../mirror/providers/uncompressed-archives.ts'
-import type { View } from '../../mirror/view.ts'
-import { signLink, viewOf } from '../requests/caller.ts'
-import { callOf } from '../requests/client-call.ts'
-import { acceptsOnlyH1, isOpenTofu, prefersOnlyZh } from '../requests/client-program.ts'
-import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
-import { type ProviderRouteParts, packageIdOf, providerAddressOf, releaseIdOf } from '../requests/provider-request.ts'
-import { sendDocument } from '../responses/document-response.ts'
-import { isAbsence } from '../responses/error-response.ts'
-import type { HotDocuments } from '../responses/hot-documents.ts'
-import { archiveLink } from '../responses/links.ts'
-import { giveHeadStart } from './head-start.ts'
-import { answerPackageArchive, answerUncompressedCopy } from './package-archive.ts'
+import { addValidityCondition, type RequestContext } from '../../mirror/call.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { getCallerView, signLinkForCaller } from '../requests/caller.ts'
+import { createClientRequestContext } from '../requests/client-call.ts'
+import { acceptsOnlyH1Hashes, isOpenTofuUserAgent, prefersOnlyZhHashes } from '../requests/client-program.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import {
+  type ProviderRouteParts,
+  parseRequestedPackage,
+  parseRequestedProvider,
+  parseRequestedRelease,
+} from '../requests/provider-request.ts'
+import { sendMetadataResponse } from '../responses/document-response.ts'
+import { mapsToHttp404 } from '../responses/error-response.ts'
+import type { HotResponseCache } from '../responses/hot-documents.ts'
+import { formatProviderArchiveLink } from '../responses/links.ts'
+import { prefetchNewestReleaseIfSlow } from './head-start.ts'
+import { servePackageArchive, serveUncompressedArchive } from './package-archive.ts'
 
 /** Clients do not report their platform. Most run on `linux_amd64`, or on the same machine as the mirror. */
 const LIKELY_PLATFORMS = ['linux_amd64', process.arch === 'arm64' ? 'linux_arm64' : 'linux_amd64']
@@ -28,68 +33,70 @@ const RESERVE_MS = 500
 
 /** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
 export function createNetworkMirrorRoutes(
-  parts: ProviderRouteParts & { readonly responseCache: HotDocuments },
-  copies?: UncompressedArchives,
-): Hono<HttpEnv> {
+  parts: ProviderRouteParts & { readonly responseCache: HotResponseCache },
+  copies?: UncompressedArchiveCache,
+): Hono<HonoNodeEnv> {
   const { providers, responseCache, instanceId } = parts
-  const routes = new Hono<HttpEnv>()
+  const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:type/index.json', async (context) => {
-    accountForRoute(context)
-    const view = viewOf(context)
-    const address = providerAddressOf(context)
-    const call = callOf(context, instanceId)
+    recordMatchedRoute(context)
+    const view = getCallerView(context)
+    const address = parseRequestedProvider(context)
+    const call = createClientRequestContext(context, instanceId)
     const result = await providers.listVersions(view, address, call)
-    if (isOpenTofu(context.req.header('user-agent'))) {
-      await giveHeadStart(result.value, call, (version) => providers.listPackages(view, { address, version }, call))
+    if (isOpenTofuUserAgent(context.req.header('user-agent'))) {
+      await prefetchNewestReleaseIfSlow(result.value, call, (version) =>
+        providers.listPackages(view, { address, version }, call),
+      )
     }
-    return sendDocument(context, { ...result, value: indexDocument(result.value) }, responseCache)
+    return sendMetadataResponse(context, { ...result, value: buildMirrorIndexJson(result.value) }, responseCache)
   })
 
   routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
-    const exchange = accountForRoute(context)
-    const view = viewOf(context)
+    const exchange = recordMatchedRoute(context)
+    const view = getCallerView(context)
     try {
-      const { address, version } = releaseIdOf(context, '.json')
-      const call = callOf(context, instanceId)
+      const { address, version } = parseRequestedRelease(context, '.json')
+      const call = createClientRequestContext(context, instanceId)
       const userAgent = context.req.header('user-agent')
-      if (acceptsOnlyH1(userAgent)) await ensureH1(providers, view, { address, version }, call)
+      if (acceptsOnlyH1Hashes(userAgent)) await ensureH1(providers, view, { address, version }, call)
       const result = await providers.listPackages(view, { address, version }, call)
-      const signed = signLink(context, formatReleaseName({ address, version }))
+      const signed = signLinkForCaller(context, formatReleaseName({ address, version }))
       // Another mirror would cache an uncompressed copy as if it were the publisher's archive.
       const offered = call.hops.length === 0 ? copies : undefined
       const packages = await Array.fromAsync(result.value, async ({ platform, digest, hashes }) => {
         const h1 = hashes.filter((hash) => hash.startsWith('h1:'))
         const copyOf = h1.length > 0 && (await offered?.isReady(digest)) ? digest : undefined
-        const url = archiveLink(address, version, platform, signed, copyOf)
+        const url = formatProviderArchiveLink(address, version, platform, signed, copyOf)
         if (copyOf) return { platform, url, hashes: h1 }
-        return { platform, url, hashes: prefersOnlyZh(userAgent) ? withoutRedundantH1(hashes) : hashes }
+        return { platform, url, hashes: prefersOnlyZhHashes(userAgent) ? withoutRedundantH1(hashes) : hashes }
       })
-      const document = { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) }
+      const document = { ...addValidityCondition(result, signed?.isCurrent), value: buildMirrorVersionJson(packages) }
       // Copies come and go without a change of the release.
-      if (copies) return sendDocument(context, document, undefined, ['User-Agent', HOPS_HEADER])
-      return sendDocument(context, document, responseCache, ['User-Agent'])
+      if (copies) return sendMetadataResponse(context, document, undefined, ['User-Agent', HOPS_HEADER])
+      return sendMetadataResponse(context, document, responseCache, ['User-Agent'])
     } catch (error) {
       // A client with several sources queries all of them for its chosen version, and treats a 404 here as fatal. An
       // empty response makes it try the next source.
-      if (!isAbsence(error)) throw error
+      if (!mapsToHttp404(error)) throw error
       exchange.error = error
-      return sendDocument(context, { value: versionDocument([]), outcome: 'negative' }, responseCache)
+      return sendMetadataResponse(context, { value: buildMirrorVersionJson([]), outcome: 'negative' }, responseCache)
     }
   })
 
   routes.get('/:hostname/:namespace/:type/:version/:platform/:filename', async (context) => {
-    accountForRoute(context)
-    const id = packageIdOf(context)
-    const response = await answerPackageArchive(context, parts, id)
-    if (copies && context.req.method === 'GET') void copies.prepare(viewOf(context, formatReleaseName(id)), id)
+    recordMatchedRoute(context)
+    const id = parseRequestedPackage(context)
+    const response = await servePackageArchive(context, parts, id)
+    if (copies && context.req.method === 'GET') void copies.prepare(getCallerView(context, formatReleaseName(id)), id)
     return response
   })
 
   if (copies !== undefined) {
     routes.get('/:hostname/:namespace/:type/:version/copies/:digest/:platform/:filename', (context) => {
-      accountForRoute(context)
-      return answerUncompressedCopy(context, copies, instanceId)
+      recordMatchedRoute(context)
+      return serveUncompressedArchive(context, copies, instanceId)
     })
   }
 
@@ -109,7 +116,12 @@ function withoutRedundantH1(hashes: readonly PackageHash[]): readonly PackageHas
  * Caches a release's archives for the most likely platforms, because `h1:` hashes are computed from archives. Waits as
  * long as the client can, and lets slower downloads continue. A failure surfaces when the metadata is requested.
  */
-async function ensureH1(providers: Providers, view: View, id: ReleaseId, call: Call): Promise<void> {
+async function ensureH1(
+  providers: ProviderService,
+  view: CallerView,
+  id: ReleaseId,
+  call: RequestContext,
+): Promise<void> {
   const { value: packages } = await providers.listPackages(view, id, call)
   const missing = packages.filter(({ hashes }) => !hashes.some((hash) => hash.startsWith('h1:')))
   const likely = missing.filter(({ platform }) => LIKELY_PLATFORMS.includes(formatPlatform(platform)))

@@ -1,38 +1,49 @@
 import type { Context } from 'hono'
 import { parseSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatReleaseName, type PackageId } from '../../cache/item-name.ts'
-import { ArrivingArchive } from '../../mirror/providers/archive-progress.ts'
-import type { UncompressedArchives } from '../../mirror/providers/uncompressed-archives.ts'
-import { viewOf } from '../requests/caller.ts'
-import { callOf, waitInSilence } from '../requests/client-call.ts'
-import { isOpenTofu } from '../requests/client-program.ts'
-import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import { type ProviderRouteParts, packageIdOf } from '../requests/provider-request.ts'
-import { headArchive, sendArchive, sendArrivingArchive, wantsWhole } from '../responses/archive-response.ts'
+import { InProgressArchiveReader } from '../../mirror/providers/archive-progress.ts'
+import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
+import { getCallerView } from '../requests/caller.ts'
+import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-call.ts'
+import { isOpenTofuUserAgent } from '../requests/client-program.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
+import { type ProviderRouteParts, parseRequestedPackage } from '../requests/provider-request.ts'
+import {
+  requestsWholeArchive,
+  respondToArchiveHead,
+  sendArchive,
+  sendInFlightArchive,
+} from '../responses/archive-response.ts'
 
 /**
  * Serves GET and HEAD for the archive of one package, in any protocol.
  * @throws the same errors as `providers.openArchive`
  */
-export async function answerPackageArchive(
-  context: Context<HttpEnv>,
+export async function servePackageArchive(
+  context: Context<HonoNodeEnv>,
   { providers, instanceId, delivery }: ProviderRouteParts,
-  id: PackageId = packageIdOf(context),
+  id: PackageId = parseRequestedPackage(context),
   mediaType?: string,
 ): Promise<Response> {
   const { incoming } = context.env
-  exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
-  const view = viewOf(context, formatReleaseName(id))
-  const call = callOf(context, instanceId)
+  getHttpExchange(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
+  const view = getCallerView(context, formatReleaseName(id))
+  const call = createClientRequestContext(context, instanceId)
   const options = { allowsUnconditionalRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
   if (context.req.method === 'HEAD')
-    return headArchive(context, await providers.describeArchive(view, id, call), options)
-  if (!wantsWhole(context))
-    return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), options)
+    return respondToArchiveHead(context, await providers.describeArchive(view, id, call), options)
+  if (!requestsWholeArchive(context))
+    return sendArchive(
+      context,
+      await withoutIdleTimeout(incoming, () => providers.openArchive(view, id, call)),
+      options,
+    )
   // Without a length, an HTTP/1.0 client cannot distinguish a complete response from a dropped connection.
   const sized = incoming.httpVersion === '1.0'
-  const { value, ...result } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
-  if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...result, value }, mediaType)
+  const { value, ...result } = await withoutIdleTimeout(incoming, () =>
+    providers.followArchive(view, id, call, { sized }),
+  )
+  if (value instanceof InProgressArchiveReader) return sendInFlightArchive(context, { ...result, value }, mediaType)
   return sendArchive(context, { ...result, value }, options)
 }
 
@@ -40,24 +51,24 @@ export async function answerPackageArchive(
  * Serves GET and HEAD for the uncompressed copy of an archive.
  * @throws the same errors as `copies.open`
  */
-export async function answerUncompressedCopy(
-  context: Context<HttpEnv>,
-  copies: UncompressedArchives,
+export async function serveUncompressedArchive(
+  context: Context<HonoNodeEnv>,
+  copies: UncompressedArchiveCache,
   instanceId: string,
 ): Promise<Response> {
   const { incoming } = context.env
-  exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
-  const id = packageIdOf(context)
-  const view = viewOf(context, formatReleaseName(id))
+  getHttpExchange(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
+  const id = parseRequestedPackage(context)
+  const view = getCallerView(context, formatReleaseName(id))
   const digest = parseSha256(context.req.param('digest') ?? '')
-  const call = callOf(context, instanceId)
-  const { value, outcome } = await waitInSilence(incoming, () => copies.open(view, id, digest, call))
+  const call = createClientRequestContext(context, instanceId)
+  const { value, outcome } = await withoutIdleTimeout(incoming, () => copies.open(view, id, digest, call))
   const isStored = 'digest' in value
   const options = { allowsUnconditionalRanges: isStored }
   if (context.req.method !== 'HEAD')
     return isStored
       ? sendArchive(context, { value, outcome }, options)
-      : sendArrivingArchive(context, { value, outcome })
+      : sendInFlightArchive(context, { value, outcome })
   await value[Symbol.asyncDispose]()
-  return headArchive(context, { value: isStored ? value : { digest: '', size: undefined }, outcome }, options)
+  return respondToArchiveHead(context, { value: isStored ? value : { digest: '', size: undefined }, outcome }, options)
 }

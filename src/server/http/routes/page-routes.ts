@@ -2,35 +2,35 @@ import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
-import { nameOf } from '../../../base/token-holder.ts'
+import { getTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/gate.ts'
-import type { View } from '../../mirror/view.ts'
-import { baseUrlOf } from '../requests/base-url.ts'
-import { viewOf } from '../requests/caller.ts'
-import { accountForRoute, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import { nextQueryOf } from '../requests/single-sign-on.ts'
-import { type ErrorDocument, errorDocument, errorResponse } from '../responses/error-response.ts'
-import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
-import { limitViews } from './view-limit.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { getMirrorBaseUrl } from '../requests/base-url.ts'
+import { getCallerView } from '../requests/caller.ts'
+import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { formatReturnToQuery } from '../requests/single-sign-on.ts'
+import { type ErrorResponseBody, toErrorResponse, toErrorResponseBody } from '../responses/error-response.ts'
+import { EXTRA_MANUAL_FILES, type InstalledManual, resolveMovedManualPage } from './manual.ts'
+import { limitConcurrentPageViews } from './view-limit.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
-export interface WrongPath {
+export interface WrongPathHint {
   /** The path is a base URL, which only clients can use; or nothing is there. */
   readonly kind: 'base-url' | 'nothing-here'
   readonly baseUrl: string
 }
 
-export interface PageVisit {
+export interface HtmlPageRequest {
   /** Where clients reach this mirror; ends with `/`. */
   readonly baseUrl: URL
-  readonly wrongPath?: WrongPath
-  readonly view: View
+  readonly wrongPath?: WrongPathHint
+  readonly view: CallerView
   /** Set if the mirror has `auth`. */
-  readonly auth: Visitor | undefined
+  readonly auth: PageVisitor | undefined
 }
 
 /** Who is looking at a page. */
-export interface Visitor {
+export interface PageVisitor {
   /** The name of the token or identity. Undefined for anonymous visitors. */
   readonly caller: string | undefined
   /** Set for a person who signed in at the OIDC provider. */
@@ -40,11 +40,11 @@ export interface Visitor {
 }
 
 /** A request for a page of the catalog or the manual. */
-export interface BrowseVisit extends PageVisit {
+export interface BrowsePageRequest extends HtmlPageRequest {
   /** As requested, still percent-encoded. Only its path and query count. */
   readonly url: URL
   /** Logs an error with the request, and returns what the visitor may know about it. */
-  readonly report: (error: unknown) => ErrorDocument & { readonly status: number }
+  readonly report: (error: unknown) => ErrorResponseBody & { readonly status: number }
 }
 
 /** HTML, and a content security policy that allows only the page's own script and style. */
@@ -56,19 +56,19 @@ export interface HtmlPage {
 }
 
 /** The pages for people. `src/server/ui` renders them; this directory does not know what they look like. */
-export interface Pages {
-  setup(visit: PageVisit): HtmlPage
-  catalog(visit: BrowseVisit): Promise<HtmlPage>
+export interface PageRenderer {
+  setup(visit: HtmlPageRequest): HtmlPage
+  catalog(visit: BrowsePageRequest): Promise<HtmlPage>
   /** `path` is that of a Markdown file, or `docs/` for the index and the search. Undefined if there is no such page. */
-  manual(path: string, visit: BrowseVisit): Promise<HtmlPage | undefined>
+  manual(path: string, visit: BrowsePageRequest): Promise<HtmlPage | undefined>
   /** `links` is set if the visitor can sign in at an OIDC provider. */
-  signIn(denial: ErrorDocument, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
+  signIn(denial: ErrorResponseBody, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
 }
 
-export interface PageParts {
+export interface PageRouteParts {
   /** Loads their code at the first call. */
-  readonly pages: () => Promise<Pages>
-  readonly manual: Manual
+  readonly pages: () => Promise<PageRenderer>
+  readonly manual: InstalledManual
   /** Undefined without `auth.login.browser`. */
   readonly browserLogin: () => BrowserLogin | undefined
   /** The CA certificate that clients must trust (PEM), if the mirror created it. */
@@ -81,28 +81,28 @@ export interface PageParts {
 const MEDIA_TYPES: Readonly<Record<string, string>> = { png: 'image/png', svg: 'image/svg+xml' }
 
 /** `/` (the setup page), `/browse/` (the catalog), the certificates to trust, and the documentation by its paths. */
-export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
-  const routes = new Hono<HttpEnv>()
+export function createPageRoutes(parts: PageRouteParts): Hono<HonoNodeEnv> {
+  const routes = new Hono<HonoNodeEnv>()
   routes.get('/', (context) => {
-    accountForRoute(context)
-    return sendPage(context, parts)
+    recordMatchedRoute(context)
+    return sendSetupPage(context, parts)
   })
   routes.get('/ca.pem', (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     return sendPem(context, 'ca.pem', parts.caPem())
   })
   routes.get('/ca-bundle.pem', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     return sendPem(context, 'ca-bundle.pem', await parts.readCaBundle())
   })
-  routes.use('/browse/modules/:host/*', limitViews())
+  routes.use('/browse/modules/:host/*', limitConcurrentPageViews())
   routes.get('/browse/*', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     return sendHtml(context, await (await parts.pages()).catalog(toBrowsePageRequest(context, parts)))
   })
-  for (const route of ['/docs/*', ...OTHER_FILES.map((path) => `/${path}`)]) {
+  for (const route of ['/docs/*', ...EXTRA_MANUAL_FILES.map((path) => `/${path}`)]) {
     routes.get(route, (context) => {
-      accountForRoute(context)
+      recordMatchedRoute(context)
       return sendManual(context, parts)
     })
   }
@@ -110,43 +110,52 @@ export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
 }
 
 /** Browsers get Markdown as a rendered page. Other clients get the file itself. */
-async function sendManual(context: Context<HttpEnv>, parts: PageParts): Promise<Response> {
+async function sendManual(context: Context<HonoNodeEnv>, parts: PageRouteParts): Promise<Response> {
   const path = context.req.path.slice(1)
   const vary = { Vary: 'Accept' }
-  if (isBrowser(context)) {
-    const current = path === 'docs' ? 'docs/' : currentPath(path)
+  if (isBrowserRequest(context)) {
+    const current = path === 'docs' ? 'docs/' : resolveMovedManualPage(path)
     if (current !== path) return redirectBrowser(context, parts, current)
     const page = await (await parts.pages()).manual(path, toBrowsePageRequest(context, parts))
     if (page !== undefined) return sendHtml(context, page, vary)
   }
   const file = await parts.manual.read(path === 'docs/' ? 'README.md' : path)
   if (file === undefined) return await context.notFound()
-  return sendText(context, file, {
+  return sendUncachedBody(context, file, {
     ...vary,
     'Content-Type': MEDIA_TYPES[path.slice(-3)] ?? 'text/plain; charset=utf-8',
   })
 }
 
 /** `path` is below the base URL. */
-export function redirectBrowser(context: Context<HttpEnv>, { publicUrl }: PageParts, path: string): Response {
-  return sendText(context, '', { Location: baseUrlOf(context, publicUrl).href + path, Vary: 'Accept' }, 302)
+export function redirectBrowser(context: Context<HonoNodeEnv>, { publicUrl }: PageRouteParts, path: string): Response {
+  return sendUncachedBody(
+    context,
+    '',
+    { Location: getMirrorBaseUrl(context, publicUrl).href + path, Vary: 'Accept' },
+    302,
+  )
 }
 
 /** Responds to a failed request. After a 401 or a failed sign-in, a browser gets a page on how to sign in. */
-export async function sendError(context: Context<HttpEnv>, parts: PageParts, error: unknown): Promise<Response> {
-  const exchange = exchangeOf(context.env.incoming)
-  const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, exchange)
+export async function sendErrorResponse(
+  context: Context<HonoNodeEnv>,
+  parts: PageRouteParts,
+  error: unknown,
+): Promise<Response> {
+  const exchange = getHttpExchange(context.env.incoming)
+  const { status, reasonPhrase, headers, body } = toErrorResponse(error, exchange.id, exchange)
   context.env.outgoing.statusMessage = reasonPhrase
   const isSignIn = status === 401 || ['/sso', '/callback'].includes(exchange.route)
-  if (!isSignIn || !isBrowser(context)) return new Response(body, { status, headers })
-  const home = baseUrlOf(context, parts.publicUrl).href
-  const next = nextQueryOf(context)
+  if (!isSignIn || !isBrowserRequest(context)) return new Response(body, { status, headers })
+  const home = getMirrorBaseUrl(context, parts.publicUrl).href
+  const next = formatReturnToQuery(context)
   const links = parts.browserLogin() && {
     home,
     sso: `${home}sso${next}`,
     token: `${home}sign-in${next}${next ? '&' : '?'}token`,
   }
-  const page = (await parts.pages()).signIn(errorDocument(error, exchange.id), links)
+  const page = (await parts.pages()).signIn(toErrorResponseBody(error, exchange.id), links)
   // The challenge for Basic opens the password dialog, which would cover the page.
   const challenge =
     links && context.req.query('token') === undefined ? 'Bearer realm="Terramirror"' : headers['WWW-Authenticate']
@@ -158,18 +167,24 @@ export async function sendError(context: Context<HttpEnv>, parts: PageParts, err
 }
 
 /** Responds to every request with the error of its exchange. It serves browsers that were denied access. */
-export function createDenialApp(parts: PageParts): Hono<HttpEnv> {
-  return new Hono<HttpEnv>().all('*', (context) => sendError(context, parts, exchangeOf(context.env.incoming).error))
+export function createAccessDeniedApp(parts: PageRouteParts): Hono<HonoNodeEnv> {
+  return new Hono<HonoNodeEnv>().all('*', (context) =>
+    sendErrorResponse(context, parts, getHttpExchange(context.env.incoming).error),
+  )
 }
 
 /** True if the client prefers HTML to JSON: a browser. */
-export function isBrowser(context: Context<HttpEnv>): boolean {
+export function isBrowserRequest(context: Context<HonoNodeEnv>): boolean {
   const supports = ['application/json', 'text/html']
   return accepts(context, { header: 'Accept', supports, default: 'application/json' }) === 'text/html'
 }
 
 /** Sends the setup page; with `wrongPath` as a 404. HEAD gets the same headers. */
-export async function sendPage(context: Context<HttpEnv>, parts: PageParts, wrongPath?: WrongPath): Promise<Response> {
+export async function sendSetupPage(
+  context: Context<HonoNodeEnv>,
+  parts: PageRouteParts,
+  wrongPath?: WrongPathHint,
+): Promise<Response> {
   const page = (await parts.pages()).setup({ ...toPageRequest(context, parts), ...(wrongPath && { wrongPath }) })
   if (wrongPath === undefined) return sendHtml(context, page)
   return sendHtml(context, { ...page, status: 404 }, { Vary: 'Accept', 'Terramirror-Cache': 'negative' })
@@ -186,42 +201,42 @@ export function sendHtml(
     'Content-Security-Policy': page.contentSecurityPolicy,
     'X-Frame-Options': 'DENY',
   }
-  return sendText(context, page.html, { ...own, ...headers }, page.status)
+  return sendUncachedBody(context, page.html, { ...own, ...headers }, page.status)
 }
 
 /** Logs an error with its request, and returns what a page may show of it. */
-export function reportError(incoming: IncomingMessage, error: unknown): ReturnType<BrowseVisit['report']> {
-  const exchange = exchangeOf(incoming)
+export function recordPageError(incoming: IncomingMessage, error: unknown): ReturnType<BrowsePageRequest['report']> {
+  const exchange = getHttpExchange(incoming)
   exchange.error = error instanceof Error ? error : new Error(String(error))
-  const { status, body } = errorResponse(error, exchange.id, exchange)
-  return { ...(JSON.parse(body) as ErrorDocument), status }
+  const { status, body } = toErrorResponse(error, exchange.id, exchange)
+  return { ...(JSON.parse(body) as ErrorResponseBody), status }
 }
 
-function toPageRequest(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit {
-  const { auth, fields, caller } = exchangeOf(context.env.incoming)
+function toPageRequest(context: Context<HonoNodeEnv>, { publicUrl }: PageRouteParts): HtmlPageRequest {
+  const { auth, fields, caller } = getHttpExchange(context.env.incoming)
   const visitor = {
     caller: fields.caller,
-    user: caller?.hasSession ? nameOf(fields) : undefined,
-    nextQuery: nextQueryOf(context),
+    user: caller?.hasSession ? getTokenHolderName(fields) : undefined,
+    nextQuery: formatReturnToQuery(context),
   }
-  return { baseUrl: baseUrlOf(context, publicUrl), view: viewOf(context), auth: auth && visitor }
+  return { baseUrl: getMirrorBaseUrl(context, publicUrl), view: getCallerView(context), auth: auth && visitor }
 }
 
-function toBrowsePageRequest(context: Context<HttpEnv>, parts: PageParts): BrowseVisit {
-  const report = (error: unknown) => reportError(context.env.incoming, error)
+function toBrowsePageRequest(context: Context<HonoNodeEnv>, parts: PageRouteParts): BrowsePageRequest {
+  const report = (error: unknown) => recordPageError(context.env.incoming, error)
   return { ...toPageRequest(context, parts), url: new URL(context.req.url), report }
 }
 
-function sendPem(context: Context<HttpEnv>, name: string, pem: string | undefined): Response | Promise<Response> {
+function sendPem(context: Context<HonoNodeEnv>, name: string, pem: string | undefined): Response | Promise<Response> {
   if (pem === undefined) return context.notFound()
-  return sendText(context, pem, {
+  return sendUncachedBody(context, pem, {
     'Content-Type': 'application/x-pem-file',
     'Content-Disposition': `attachment; filename="${name}"`,
   })
 }
 
 /** Sends a body that browsers neither cache nor MIME-sniff. */
-export function sendText(
+export function sendUncachedBody(
   context: Pick<Context, 'body'>,
   body: string | Buffer<ArrayBuffer>,
   headers: Record<string, string>,

@@ -1,15 +1,20 @@
 import { type Context, Hono } from 'hono'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
-import { downloadDocument, versionsDocument } from '../../../terraform/protocol/provider-registry.ts'
+import { buildDownloadMetadata, buildProviderVersionsResponse } from '../../../terraform/protocol/provider-registry.ts'
 import { formatReleaseName } from '../../cache/item-name.ts'
-import { completeLink } from '../requests/base-url.ts'
-import { cacheControl, signLink, viewOf } from '../requests/caller.ts'
-import { callOf, waitInSilence } from '../requests/client-call.ts'
-import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
-import { type ProviderRouteParts, packageIdOf, providerAddressOf, releaseIdOf } from '../requests/provider-request.ts'
-import { sendDocument } from '../responses/document-response.ts'
-import { downloadLinks } from '../responses/links.ts'
-import { answerPackageArchive } from './package-archive.ts'
+import { toAbsoluteLinkIfPublic } from '../requests/base-url.ts'
+import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
+import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-call.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import {
+  type ProviderRouteParts,
+  parseRequestedPackage,
+  parseRequestedProvider,
+  parseRequestedRelease,
+} from '../requests/provider-request.ts'
+import { sendMetadataResponse } from '../responses/document-response.ts'
+import { buildProviderDownloadLinks } from '../responses/links.ts'
+import { servePackageArchive } from './package-archive.ts'
 
 /**
  * The provider registry protocol, below its base path and the origin's host: `versions`, version details, `download`,
@@ -18,60 +23,88 @@ import { answerPackageArchive } from './package-archive.ts'
  */
 export function createProviderRegistryRoutes(
   parts: ProviderRouteParts & { readonly publicUrl: string | undefined },
-): Hono<HttpEnv> {
+): Hono<HonoNodeEnv> {
   const { providers, instanceId, publicUrl } = parts
-  const routes = new Hono<HttpEnv>()
+  const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:type/versions', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const result = await providers.describeVersions(
-      viewOf(context),
-      providerAddressOf(context),
-      callOf(context, instanceId),
+      getCallerView(context),
+      parseRequestedProvider(context),
+      createClientRequestContext(context, instanceId),
     )
-    return sendDocument(context, { ...result, value: versionsDocument(result.value.versions, result.value.warnings) })
+    return sendMetadataResponse(context, {
+      ...result,
+      value: buildProviderVersionsResponse(result.value.versions, result.value.warnings),
+    })
   })
 
   routes.get('/:hostname/:namespace/:type/:version', async (context) => {
     // The client uses this protocol's base URL as a network mirror. The 404 names the correct URL.
     if (context.req.param('version') === 'index.json') return context.notFound()
-    accountForRoute(context)
-    return sendDocument(
+    recordMatchedRoute(context)
+    return sendMetadataResponse(
       context,
-      await providers.describeVersion(viewOf(context), releaseIdOf(context), callOf(context, instanceId)),
+      await providers.describeVersion(
+        getCallerView(context),
+        parseRequestedRelease(context),
+        createClientRequestContext(context, instanceId),
+      ),
     )
   })
 
   routes.get('/:hostname/:namespace/:type/:version/download/:os/:arch', async (context) => {
-    accountForRoute(context)
-    const id = packageIdOf(context)
-    const result = await providers.getDownload(viewOf(context), id, callOf(context, instanceId))
+    recordMatchedRoute(context)
+    const id = parseRequestedPackage(context)
+    const result = await providers.getDownload(
+      getCallerView(context),
+      id,
+      createClientRequestContext(context, instanceId),
+    )
     const { document, signingKeys, packages, checksums } = result.value
-    const { archive, sums, signature } = downloadLinks(id, checksums, signLink(context, formatReleaseName(id)))
-    const toAbsolute = (link: string): string => completeLink(context, publicUrl, link)
+    const { archive, sums, signature } = buildProviderDownloadLinks(
+      id,
+      checksums,
+      signLinkForCaller(context, formatReleaseName(id)),
+    )
+    const toAbsolute = (link: string): string => toAbsoluteLinkIfPublic(context, publicUrl, link)
     const links = { archive: toAbsolute(archive), sums: toAbsolute(sums), signature: toAbsolute(signature) }
-    return sendDocument(context, { ...result, value: downloadDocument(document, { links, signingKeys, packages }) })
+    return sendMetadataResponse(context, {
+      ...result,
+      value: buildDownloadMetadata(document, { links, signingKeys, packages }),
+    })
   })
 
   routes.get('/:hostname/:namespace/:type/:version/checksums/:digest/:filename', async (context) => {
-    const exchange = accountForRoute(context)
+    const exchange = recordMatchedRoute(context)
     const digest = assertSha256(context.req.param('digest'))
-    const id = releaseIdOf(context)
-    const view = viewOf(context, formatReleaseName(id))
-    const { value, outcome } = await providers.readChecksums(view, id, digest, callOf(context, instanceId))
+    const id = parseRequestedRelease(context)
+    const view = getCallerView(context, formatReleaseName(id))
+    const { value, outcome } = await providers.readChecksums(
+      view,
+      id,
+      digest,
+      createClientRequestContext(context, instanceId),
+    )
     exchange.outcome = outcome
     return context.body(Uint8Array.from(value), 200, fileHeaders(context, value, digest, outcome))
   })
 
   routes.get('/:hostname/:namespace/:type/:version/archives/:platform/:filename', async (context) => {
-    accountForRoute(context)
-    return answerPackageArchive(context, parts)
+    recordMatchedRoute(context)
+    return servePackageArchive(context, parts)
   })
 
   routes.get('/:hostname/:namespace/:type/:version/hashes/:platform', async (context) => {
-    accountForRoute(context)
-    const find = () => providers.getLockHashes(viewOf(context), packageIdOf(context), callOf(context, instanceId))
-    return sendDocument(context, await waitInSilence(context.env.incoming, find))
+    recordMatchedRoute(context)
+    const find = () =>
+      providers.getLockHashes(
+        getCallerView(context),
+        parseRequestedPackage(context),
+        createClientRequestContext(context, instanceId),
+      )
+    return sendMetadataResponse(context, await withoutIdleTimeout(context.env.incoming, find))
   })
 
   return routes
@@ -79,7 +112,7 @@ export function createProviderRegistryRoutes(
 
 /** For signed bytes: no proxy may change them. Their path names their digest, so they never change. */
 function fileHeaders(
-  context: Context<HttpEnv>,
+  context: Context<HonoNodeEnv>,
   bytes: Uint8Array,
   digest: string,
   outcome: string,
@@ -88,7 +121,7 @@ function fileHeaders(
     'Content-Type': 'application/octet-stream',
     'Content-Length': String(bytes.length),
     ETag: `"${digest}"`,
-    'Cache-Control': cacheControl(context, 'file'),
+    'Cache-Control': getCacheControlHeader(context, 'file'),
     'Terramirror-Cache': outcome,
   }
 }

@@ -1,58 +1,58 @@
 import { type Context, Hono } from 'hono'
-import { inputError, type MirrorError } from '../../../base/errors.ts'
+import { createInvalidInputError, type MirrorError } from '../../../base/errors.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import {
-  archiveName,
-  checksumsName,
   findArchivePlatform,
-  PROGRAMS,
-  type Program,
-  parseReleasePath,
-  RELEASES_PATH,
-  releaseDirectory,
+  MIRRORED_PROGRAMS,
+  type MirroredProgram,
+  PROGRAM_RELEASES_PATH,
+  parseProgramReleasePath,
+  programArchiveName,
+  programChecksumsName,
+  programReleaseDirectory,
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { SigningKey } from '../../../terraform/protocol/release-claim.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CacheResult } from '../../mirror/call.ts'
-import { assertProgramsServed, type View } from '../../mirror/view.ts'
-import { cacheControl, viewOf } from '../requests/caller.ts'
-import { callOf } from '../requests/client-call.ts'
-import { accountForRoute, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
+import { assertProgramDownloadsEnabled, type CallerView } from '../../mirror/view.ts'
+import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { createClientRequestContext } from '../requests/client-call.ts'
+import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import type { ProviderRouteParts } from '../requests/provider-request.ts'
-import { sendDocument } from '../responses/document-response.ts'
-import { answerPackageArchive } from './package-archive.ts'
+import { sendMetadataResponse } from '../responses/document-response.ts'
+import { servePackageArchive } from './package-archive.ts'
 
-export const RELEASES_BASE = `/${RELEASES_PATH}`
+export const RELEASES_BASE_PATH = `/${PROGRAM_RELEASES_PATH}`
 
 const BINARY = 'application/octet-stream'
 const HTML = 'text/html; charset=utf-8'
 
-export interface ReleaseRouteParts extends ProviderRouteParts {
-  readonly unrestrictedView: View
-  readonly programKeys: (program: Program) => SigningKey
+export interface ReleaseSiteRouteParts extends ProviderRouteParts {
+  readonly unrestrictedView: CallerView
+  readonly programKeys: (program: MirroredProgram) => SigningKey
 }
 
 interface ReleaseRequest {
-  readonly program: Program
+  readonly program: MirroredProgram
   readonly version: Version
   /** Undefined for the directory. */
   readonly filename: string | undefined
 }
 
 /** Mirrors each vendor's release site below its host and path, so existing installers need only a new base URL. */
-export function createReleaseRoutes(parts: ReleaseRouteParts): Hono<HttpEnv> {
-  const routes = new Hono<HttpEnv>()
-  for (const program of Object.values(PROGRAMS)) {
+export function createReleaseSiteRoutes(parts: ReleaseSiteRouteParts): Hono<HonoNodeEnv> {
+  const routes = new Hono<HonoNodeEnv>()
+  for (const program of Object.values(MIRRORED_PROGRAMS)) {
     routes.get(`/${program.keyPath}`, (context) => {
-      accountForRoute(context)
-      assertProgramsServed(parts.unrestrictedView, program)
+      recordMatchedRoute(context)
+      assertProgramDownloadsEnabled(parts.unrestrictedView, program)
       return send(context, { value: parts.programKeys(program).asciiArmor, outcome: 'hit' }, 'text/plain')
     })
   }
   routes.get('/*', async (context) => {
-    const exchange = accountForRoute(context)
-    const parsed = parseReleasePath(context.req.path.slice(RELEASES_BASE.length))
+    const exchange = recordMatchedRoute(context)
+    const parsed = parseProgramReleasePath(context.req.path.slice(RELEASES_BASE_PATH.length))
     if (parsed === undefined) throw notMirrored(context)
     const { program, version, filename } = parsed
     exchange.fields.program = formatProviderAddress(program.address)
@@ -61,20 +61,20 @@ export function createReleaseRoutes(parts: ReleaseRouteParts): Hono<HttpEnv> {
       return await serveRelease(context, { program, version, filename }, parts)
     }
     const result = await parts.providers.listVersions(
-      viewOf(context),
+      getCallerView(context),
       program.address,
-      callOf(context, parts.instanceId),
+      createClientRequestContext(context, parts.instanceId),
     )
     return sendLinks(context, {
       ...result,
-      value: result.value.map((each) => releaseDirectory(program, each)).reverse(),
+      value: result.value.map((each) => programReleaseDirectory(program, each)).reverse(),
     })
   })
   return routes
 }
 
 async function serveRelease(
-  context: Context<HttpEnv>,
+  context: Context<HonoNodeEnv>,
   { program, version, filename }: ReleaseRequest,
   parts: ProviderRouteParts,
 ): Promise<Response> {
@@ -82,13 +82,13 @@ async function serveRelease(
   const id = { address: program.address, version }
   const platform = findArchivePlatform(program, version, filename ?? '')
   if (platform !== undefined) {
-    const exchange = exchangeOf(context.env.incoming)
-    exchange.route = `${RELEASES_BASE}:program/:version/:filename`
+    const exchange = getHttpExchange(context.env.incoming)
+    exchange.route = `${RELEASES_BASE_PATH}:program/:version/:filename`
     exchange.fields.platform = formatPlatform(platform)
-    return await answerPackageArchive(context, parts, { ...id, platform }, program.isZipped ? undefined : BINARY)
+    return await servePackageArchive(context, parts, { ...id, platform }, program.isZipped ? undefined : BINARY)
   }
-  const [view, call] = [viewOf(context), callOf(context, instanceId)]
-  const sums = checksumsName(program, version)
+  const [view, call] = [getCallerView(context), createClientRequestContext(context, instanceId)]
+  const sums = programChecksumsName(program, version)
   const suffix = filename?.startsWith(sums) ? filename.slice(sums.length) : undefined
   if (suffix === '' || program.signatureSuffixes.some((each) => each === suffix)) {
     return send(
@@ -106,49 +106,49 @@ async function serveRelease(
   const result = await providers.listPackages(view, id, call)
   const platforms = result.value.map((each) => each.platform)
   if (filename !== undefined)
-    return sendDocument(context, { ...result, value: versionIndex(program, version, platforms) })
-  const archives = platforms.map((each) => archiveName(program, version, each))
+    return sendMetadataResponse(context, { ...result, value: versionIndex(program, version, platforms) })
+  const archives = platforms.map((each) => programArchiveName(program, version, each))
   return sendLinks(context, { ...result, value: [sums, sums + program.signatureSuffixes[0], ...archives] })
 }
 
 /** HashiCorp's `index.json` for one version. It keeps the vendor's URLs, because installers replace the host. */
-function versionIndex(program: Program, version: Version, platforms: readonly Platform[]) {
+function versionIndex(program: MirroredProgram, version: Version, platforms: readonly Platform[]) {
   const { name, site, signatureSuffixes } = program
-  const shasums = checksumsName(program, version)
+  const shasums = programChecksumsName(program, version)
   const signatures = signatureSuffixes.map((suffix) => shasums + suffix)
   const builds = platforms.map((platform) => {
-    const filename = archiveName(program, version, platform)
+    const filename = programArchiveName(program, version, platform)
     return {
       name,
       version,
       ...platform,
       filename,
-      url: `https://${site}${releaseDirectory(program, version)}${filename}`,
+      url: `https://${site}${programReleaseDirectory(program, version)}${filename}`,
     }
   })
   return { name, version, shasums, shasums_signature: signatures[0], shasums_signatures: signatures, builds }
 }
 
 /** The page has no other text, because installers take every number on it for a version. The names need no escaping. */
-function sendLinks(context: Context<HttpEnv>, result: CacheResult<readonly string[]>): Response {
+function sendLinks(context: Context<HonoNodeEnv>, result: CacheResult<readonly string[]>): Response {
   const directory = /[^/]+$/.exec(context.req.path)?.[0].concat('/') ?? ''
   const links = result.value.map((name) => `<li><a href="${directory}${name}">${name}</a></li>\n`)
   return send(context, { ...result, value: `<!DOCTYPE html>\n<ul>\n${links.join('')}</ul>\n` }, HTML)
 }
 
-function send(context: Context<HttpEnv>, result: CacheResult<string | Uint8Array>, mediaType: string): Response {
+function send(context: Context<HonoNodeEnv>, result: CacheResult<string | Uint8Array>, mediaType: string): Response {
   const { value, outcome, reason: error, staleForMs } = result
-  Object.assign(exchangeOf(context.env.incoming), { outcome, error, staleForMs })
+  Object.assign(getHttpExchange(context.env.incoming), { outcome, error, staleForMs })
   const body = Buffer.from(value)
   return context.body(body, 200, {
     'Content-Type': mediaType,
     'Content-Length': String(body.length),
-    'Cache-Control': cacheControl(context, 'document'),
+    'Cache-Control': getCacheControlHeader(context, 'document'),
     'Terramirror-Cache': outcome,
   })
 }
 
-function notMirrored({ req }: Context<HttpEnv>): MirrorError {
+function notMirrored({ req }: Context<HonoNodeEnv>): MirrorError {
   const reason = 'only the versions, checksums, signatures and archives of terraform, tofu and terragrunt are served'
-  return inputError('INVALID_ADDRESS', 'a mirrored file', req.path, reason)
+  return createInvalidInputError('INVALID_ADDRESS', 'a mirrored file', req.path, reason)
 }

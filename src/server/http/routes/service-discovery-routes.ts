@@ -1,34 +1,34 @@
 import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import type { JsonObject } from '../../../base/json.ts'
-import { nameOf } from '../../../base/token-holder.ts'
+import { getTokenHolderName } from '../../../base/token-holder.ts'
 import {
   CLIENT_PROFILE_PATH,
   type ClientProfile,
-  DIRECT_DOWNLOAD_PATH,
+  DIRECT_DOWNLOAD_CHECK_PATH,
 } from '../../../terraform/protocol/client-profile.ts'
 import { type Hostname, parseHostname } from '../../../terraform/protocol/hostname.ts'
-import { assertItemVersion, type ItemVersion, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
-import { LOGIN_PATH } from '../../../terraform/protocol/login.ts'
-import { discoveryDocument } from '../../../terraform/protocol/provider-registry.ts'
-import type { LoginOffer } from '../../access/gate.ts'
-import { assertOriginAllowed, type View } from '../../mirror/view.ts'
-import { publicBaseOf } from '../requests/base-url.ts'
-import { viewOf } from '../requests/caller.ts'
+import { assertItemVersion, type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { LOGIN_SETTINGS_PATH } from '../../../terraform/protocol/login.ts'
+import { buildDiscoveryDocument } from '../../../terraform/protocol/provider-registry.ts'
+import type { LoginDiscovery } from '../../access/gate.ts'
+import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
+import { findMatchingPublicUrl } from '../requests/base-url.ts'
+import { getCallerView } from '../requests/caller.ts'
 import { isTerraformOrOpenTofu } from '../requests/client-program.ts'
-import { accountForRoute, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
-import { sendDocument } from '../responses/document-response.ts'
-import { discoveryLinks } from '../responses/links.ts'
+import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { sendMetadataResponse } from '../responses/document-response.ts'
+import { buildServiceDiscoveryLinks } from '../responses/links.ts'
 
-export interface ServiceDiscoveryParts {
+export interface ServiceDiscoveryRouteParts {
   /** Undefined without `auth.login`. */
-  readonly login: () => LoginOffer | undefined
+  readonly login: () => LoginDiscovery | undefined
   /** All configured origins: discovery is the same for every caller. */
-  readonly unrestrictedView: View
+  readonly unrestrictedView: CallerView
   readonly getImplicitOrigin: (incoming: IncomingMessage) => Hostname
   readonly publicUrl: string | undefined
-  readonly getClientProfile: (view: View) => ClientProfile
-  readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
+  readonly getClientProfile: (view: CallerView) => ClientProfile
+  readonly allowsDirectDownload: (view: CallerView, item: ItemVersion) => Promise<boolean>
 }
 
 /**
@@ -39,57 +39,58 @@ export interface ServiceDiscoveryParts {
  * URL. It is served for every host name, so it does not reveal which origins exist. The client profile does, so it
  * needs credentials like any other metadata.
  */
-export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono<HttpEnv> {
+export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts): Hono<HonoNodeEnv> {
   const { unrestrictedView, getImplicitOrigin, publicUrl } = parts
-  const routes = new Hono<HttpEnv>()
+  const routes = new Hono<HonoNodeEnv>()
   routes.get('/.well-known/terraform.json', async (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const service = await parts.login()?.findService()
     const login = service && { 'login.v1': service }
     const origin = getImplicitOrigin(context.env.incoming)
-    if (login && !unrestrictedView.allowsOrigin(origin)) return sendDocument(context, { value: login, outcome: 'hit' })
+    if (login && !unrestrictedView.allowsOrigin(origin))
+      return sendMetadataResponse(context, { value: login, outcome: 'hit' })
     assertOriginAllowed(unrestrictedView, origin)
     return sendServices(context, origin, getMirrorRootLink(context, { publicUrl, relative: '../' }), login)
   })
   routes.get('/:hostname/.well-known/terraform.json', (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const origin = parseHostname(context.req.param('hostname'))
     return sendServices(context, origin, getMirrorRootLink(context, { publicUrl, relative: '../../' }))
   })
   routes.get(`/${CLIENT_PROFILE_PATH}`, (context) => {
-    accountForRoute(context)
-    const { fields, identityRank } = exchangeOf(context.env.incoming).caller ?? {}
+    recordMatchedRoute(context)
+    const { fields, identityRank } = getHttpExchange(context.env.incoming).caller ?? {}
     const ignoresToken = fields?.ignoredToken ? true : undefined
     const value = {
-      ...parts.getClientProfile(viewOf(context)),
-      caller: fields?.issuer ? nameOf(fields) : fields?.caller,
+      ...parts.getClientProfile(getCallerView(context)),
+      caller: fields?.issuer ? getTokenHolderName(fields) : fields?.caller,
       identity: fields?.issuer && fields.caller,
       identityRank,
       ignoresToken,
     }
-    return sendDocument(context, { value, outcome: 'hit' })
+    return sendMetadataResponse(context, { value, outcome: 'hit' })
   })
-  routes.get(`/${DIRECT_DOWNLOAD_PATH}`, async (context) => {
-    accountForRoute(context)
+  routes.get(`/${DIRECT_DOWNLOAD_CHECK_PATH}`, async (context) => {
+    recordMatchedRoute(context)
     const { address = '', version = '' } = context.req.query()
-    const item = parseFullAddress(address)
-    const allowed = await parts.allowsDirectDownload(viewOf(context), {
+    const item = parseFullItemAddress(address)
+    const allowed = await parts.allowsDirectDownload(getCallerView(context), {
       ...item,
       version: assertItemVersion(item.kind, version),
     })
-    return sendDocument(context, { value: { allowed }, outcome: 'hit' })
+    return sendMetadataResponse(context, { value: { allowed }, outcome: 'hit' })
   })
-  routes.get(`/${LOGIN_PATH}`, (context) => {
-    accountForRoute(context)
+  routes.get(`/${LOGIN_SETTINGS_PATH}`, (context) => {
+    recordMatchedRoute(context)
     const login = parts.login()
-    return login ? sendDocument(context, { value: login.settings, outcome: 'hit' }) : context.notFound()
+    return login ? sendMetadataResponse(context, { value: login.settings, outcome: 'hit' }) : context.notFound()
   })
   return routes
 }
 
-function sendServices(context: Context<HttpEnv>, origin: Hostname, root: string, more?: JsonObject): Response {
-  const value = { ...discoveryDocument(discoveryLinks(origin, root)), ...more }
-  return sendDocument(context, { value, outcome: 'hit' })
+function sendServices(context: Context<HonoNodeEnv>, origin: Hostname, root: string, more?: JsonObject): Response {
+  const value = { ...buildDiscoveryDocument(buildServiceDiscoveryLinks(origin, root)), ...more }
+  return sendMetadataResponse(context, { value, outcome: 'hit' })
 }
 
 /**
@@ -97,11 +98,11 @@ function sendServices(context: Context<HttpEnv>, origin: Hostname, root: string,
  * work behind a path prefix. Other tools, such as Terragrunt and Renovate, only append a path to the host.
  */
 function getMirrorRootLink(
-  context: Context<HttpEnv>,
+  context: Context<HonoNodeEnv>,
   { publicUrl, relative }: { publicUrl: string | undefined; relative: string },
 ): string {
   if (isTerraformOrOpenTofu(context.req.header('user-agent'))) return relative
   // Only a relative path keeps the token without repeating it.
-  if (exchangeOf(context.env.incoming).auth?.hasPathToken) return relative
-  return publicBaseOf(context, publicUrl)?.href ?? '/'
+  if (getHttpExchange(context.env.incoming).auth?.hasPathToken) return relative
+  return findMatchingPublicUrl(context, publicUrl)?.href ?? '/'
 }

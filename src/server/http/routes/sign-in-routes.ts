@@ -1,51 +1,62 @@
 import { Hono } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
-import { baseUrlOf } from '../requests/base-url.ts'
+import { getMirrorBaseUrl } from '../requests/base-url.ts'
 import { SESSION_COOKIE } from '../requests/credentials.ts'
-import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
-import { SESSION_MS, type Sessions } from '../requests/sessions.ts'
-import { beginSignIn, finishSignIn, isPending, parseNext, redirect, setCookie } from '../requests/single-sign-on.ts'
-import { type PageParts, sendPage } from './page-routes.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { SESSION_LIFETIME_MS, type SessionCookieSigner } from '../requests/sessions.ts'
+import {
+  beginSignIn,
+  finishSignIn,
+  hasPendingSignIn,
+  parseReturnToPath,
+  sendUncachedRedirect,
+  setHttpOnlyCookie,
+} from '../requests/single-sign-on.ts'
+import { type PageRouteParts, sendSetupPage } from './page-routes.ts'
 
-export interface SignInRouteParts extends PageParts {
-  readonly sessions: Sessions
+export interface SignInRouteParts extends PageRouteParts {
+  readonly sessions: SessionCookieSigner
 }
 
 /** Signs browsers in to the catalog and the manual, with a token in the password dialog or at the OIDC provider. */
-export function createSignInRoutes(parts: SignInRouteParts): Hono<HttpEnv> {
+export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
   const { browserLogin, sessions, publicUrl } = parts
-  const routes = new Hono<HttpEnv>()
+  const routes = new Hono<HonoNodeEnv>()
   // Browsers show their password dialog only after a 401.
   routes.get('/sign-in', (context) => {
-    const { auth, fields } = accountForRoute(context)
+    const { auth, fields } = recordMatchedRoute(context)
     if (auth === undefined) return context.notFound()
-    const next = parseNext(context.req.query('next'))
-    if (fields.caller !== undefined) return next ? redirect(context, `./${next}`) : sendPage(context, parts)
+    const next = parseReturnToPath(context.req.query('next'))
+    if (fields.caller !== undefined)
+      return next ? sendUncachedRedirect(context, `./${next}`) : sendSetupPage(context, parts)
     throw new MirrorError('CREDENTIALS_MISSING', 'sign in with any user name, and your token as the password', {})
   })
   routes.get('/sso', (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const login = browserLogin()
-    return login ? beginSignIn(context, login, baseUrlOf(context, publicUrl)) : context.notFound()
+    return login ? beginSignIn(context, login, getMirrorBaseUrl(context, publicUrl)) : context.notFound()
   })
   routes.get('/callback', async (context) => {
     const login = browserLogin()
     if (login === undefined) return await context.notFound()
     const session = sessions.find(getCookie(context, SESSION_COOKIE) ?? '', login.accounts)
-    if (session && !isPending(context)) return redirect(context, './')
+    if (session && !hasPendingSignIn(context)) return sendUncachedRedirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, login)
-    setCookie(context, SESSION_COOKIE, sessions.start(account, holder), { lifetimeMs: SESSION_MS, isSecure })
-    return redirect(context, `./${next}`)
+    setHttpOnlyCookie(context, SESSION_COOKIE, sessions.start(account, holder), {
+      lifetimeMs: SESSION_LIFETIME_MS,
+      isSecure,
+    })
+    return sendUncachedRedirect(context, `./${next}`)
   })
   routes.get('/sign-out', (context) => {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     const cookie = getCookie(context, SESSION_COOKIE)
     if (cookie && context.req.header('sec-fetch-site') !== 'cross-site') {
       if (sessions.find(cookie, browserLogin()?.accounts ?? [])) sessions.end(cookie)
-      setCookie(context, SESSION_COOKIE, '', { lifetimeMs: 0, isSecure: false })
+      setHttpOnlyCookie(context, SESSION_COOKIE, '', { lifetimeMs: 0, isSecure: false })
     }
-    return redirect(context, './')
+    return sendUncachedRedirect(context, './')
   })
   return routes
 }

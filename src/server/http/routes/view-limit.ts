@@ -1,6 +1,6 @@
 import type { MiddlewareHandler } from 'hono'
-import { Budget } from '../../../base/concurrency/budget.ts'
-import type { HttpEnv } from '../requests/exchange.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
+import type { HonoNodeEnv } from '../requests/exchange.ts'
 
 const MAX_VIEWS = 8
 const MAX_WAIT_MS = 20_000
@@ -11,8 +11,8 @@ const MAX_SEND_MS = 60_000
  * Limits the pages that are being rendered or sent, because each can take megabytes.
  * @throws MirrorError `OVERLOADED`
  */
-export function limitViews(): MiddlewareHandler<HttpEnv> {
-  const views = new Budget({ name: 'pages of modules', total: MAX_VIEWS, maxWaitMs: MAX_WAIT_MS })
+export function limitConcurrentPageViews(): MiddlewareHandler<HonoNodeEnv> {
+  const views = new ResourceBudget({ name: 'pages of modules', total: MAX_VIEWS, maxWaitMs: MAX_WAIT_MS })
   return async ({ env: { outgoing } }, next) => {
     const closed = new Promise((resolve) => outgoing.once('close', resolve))
     const view = await views.acquire()

@@ -1,31 +1,31 @@
 import { LRUCache } from 'lru-cache'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import {
-  findModuleAddress,
+  asCanonicalModuleAddress,
   type ModuleAddress,
   parseModuleAddressText,
 } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import type { LockedItems } from '../../cache/inventory/item-records.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { LockedVersionItems } from '../../cache/inventory/item-records.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
-import { findSpellings } from '../../store/record-spellings.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
+import { findRecordKeyVariants } from '../../store/record-spellings.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { type Epoch, Epochs } from '../epochs.ts'
-import { ModuleRecord, moduleItem, statesOf } from './module-record.ts'
+import { type CacheEpoch, CacheEpochTracker } from '../epochs.ts'
+import { listModuleArchiveStates, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 
-export interface CachedModulesParts {
+export interface ModuleStoreParts {
   readonly records: RecordStore
-  readonly inventory: Inventory
-  readonly holds: BlobHolds
+  readonly inventory: CacheInventory
+  readonly holds: BlobHoldTracker
   readonly log: Log
 }
 
 /** The only way to write the records of a module version. Methods throw MirrorError `STORAGE_*`. */
-export interface LockedModule extends LockedItems {
+export interface LockedModuleVersion extends LockedVersionItems {
   /** The result of `findIncludingRemoved` when the lock was acquired. */
   readonly existing: ModuleRecord | undefined
   /** The caller must hold the archive's blob. Deletes the archives that only the previous record needed. */
@@ -37,15 +37,15 @@ export interface LockedModule extends LockedItems {
  * They are in `modules/HOST/NAMESPACE/NAME/SYSTEM/VERSION`. When an archive is removed, its record moves to
  * `module-pins/…`, because the version must be identical if it is fetched again.
  */
-export class CachedModules {
+export class ModuleStore {
   readonly #records: RecordStore
-  readonly #parts: CachedModulesParts
+  readonly #parts: ModuleStoreParts
   /** Orders reads and changes of one version, so that a copy in memory is never older than the disk. */
-  readonly #locks = new SerialByKey()
-  readonly #epochs = new Epochs()
+  readonly #locks = new KeyedMutex()
+  readonly #epochs = new CacheEpochTracker()
   readonly #cache = new LRUCache<string, ModuleRecord>({ max: 1_000 })
 
-  constructor(parts: CachedModulesParts) {
+  constructor(parts: ModuleStoreParts) {
     this.#parts = parts
     this.#records = parts.records
   }
@@ -67,7 +67,7 @@ export class CachedModules {
    * @throws MirrorError `STORAGE_FAILED`
    */
   read(id: ModuleId): Promise<ModuleRecord | undefined> {
-    return this.#read(recordKey(id))
+    return this.#read(getModuleRecordKey(id))
   }
 
   /**
@@ -116,7 +116,7 @@ export class CachedModules {
       for (const namespace of await this.#records.children(['modules', hostname])) {
         for (const name of await this.#records.children(['modules', hostname, namespace])) {
           for (const targetSystem of await this.#records.children(['modules', hostname, namespace, name])) {
-            const address = findModuleAddress({ hostname, namespace, name, targetSystem })
+            const address = asCanonicalModuleAddress({ hostname, namespace, name, targetSystem })
             if (address !== undefined) yield address
           }
         }
@@ -125,12 +125,12 @@ export class CachedModules {
   }
 
   /** Ends when the version is forgotten. Files that were fetched before that must not be recorded. */
-  epochOf(id: ModuleId): Epoch {
+  epochOf(id: ModuleId): CacheEpoch {
     return this.#epochs.of(caseInsensitiveName(id))
   }
 
   /** Waits for exclusive write access to a version. `find` also blocks until the caller disposes of the result. */
-  async lock(id: ModuleId): Promise<LockedModule> {
+  async lock(id: ModuleId): Promise<LockedModuleVersion> {
     const { records, inventory, holds } = this.#parts
     const name = formatModuleName(id)
     using stack = new DisposableStack()
@@ -144,18 +144,18 @@ export class CachedModules {
         // A failed write may still have reached the disk.
         this.#cache.delete(name)
         if (cached && !next) await records.put(formerKey(id), { ...cached, earlier: [] })
-        await (next ? records.put(recordKey(id), next) : records.delete(recordKey(id)))
+        await (next ? records.put(getModuleRecordKey(id), next) : records.delete(getModuleRecordKey(id)))
         this.#cache.set(name, next)
         cached = next
-        return next && moduleItem(name, next)
+        return next && toCachedModuleItem(name, next)
       })
     return {
       existing,
       get items() {
-        return cached ? [moduleItem(name, cached)] : []
+        return cached ? [toCachedModuleItem(name, cached)] : []
       },
       async save(record) {
-        const replaced = statesOf(cached)
+        const replaced = listModuleArchiveStates(cached)
         await write(record)
         for (const { digest } of replaced) await holds.deleteIfUnused(digest, { despiteReaders: true })
       },
@@ -172,7 +172,8 @@ export class CachedModules {
   }
 
   async #findCaseVariantKeys(address: ModuleAddress): Promise<RecordKey[]> {
-    const find = (key: RecordKey) => findSpellings(this.#records, key, { fixed: 2, fold: (name) => name.toLowerCase() })
+    const find = (key: RecordKey) =>
+      findRecordKeyVariants(this.#records, key, { fixed: 2, fold: (name) => name.toLowerCase() })
     return [...(await find(moduleKey(address))), ...(await find(formerModuleKey(address)))]
   }
 
@@ -189,7 +190,7 @@ function toVersions(names: Iterable<string>): Version[] {
   return sortVersions(Array.from(names, parseModuleVersion).filter((version) => version !== undefined))
 }
 
-export function recordKey({ address, version }: ModuleId): RecordKey {
+export function getModuleRecordKey({ address, version }: ModuleId): RecordKey {
   return [...moduleKey(address), version]
 }
 

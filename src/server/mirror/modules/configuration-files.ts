@@ -2,15 +2,15 @@ import { posix } from 'node:path'
 import { addAbortSignal, pipeline } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { createGunzip } from 'node:zlib'
-import { unpackTar } from '../../../base/files/tar.ts'
-import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
-import { type BlobReader, blobBytes } from '../../store/blob-store.ts'
+import { readTarEntries } from '../../../base/files/tar.ts'
+import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
+import { type BlobReader, readBlobChunks } from '../../store/blob-store.ts'
 
 /** No configuration file that people write is larger. Bytes. */
-export const MAX_FILE_BYTES = 1_000_000
+export const MAX_CONFIG_FILE_BYTES = 1_000_000
 /** All configuration files together. Bytes. */
-export const MAX_TOTAL_BYTES = 32_000_000
-export const MAX_FILES = 5_000
+export const MAX_TOTAL_CONFIG_BYTES = 32_000_000
+export const MAX_CONFIG_FILE_COUNT = 5_000
 /** Everything in the archive, which must be unpacked to be read. Bytes. */
 const MAX_UNPACKED_BYTES = 1_000_000_000
 const HEADER_BYTES = 512
@@ -23,27 +23,28 @@ export class UnreadableArchive extends Error {}
  * path, or undefined for a file that is too large.
  * @throws UnreadableArchive if it is damaged, or larger than any module; MirrorError `STORAGE_FAILED`
  */
-export async function readConfigurationFiles(
+export async function readConfigFilesFromArchive(
   blob: BlobReader,
   signal: AbortSignal,
-  isWanted = (path: string): boolean => kindOfFile(posix.basename(path)) !== undefined,
+  isWanted = (path: string): boolean => getTerraformFileKind(posix.basename(path)) !== undefined,
   decode = (_path: string, bytes: Buffer): string => bytes.toString(),
 ): Promise<Map<string, string | undefined>> {
   const files = new Map<string, string | undefined>()
-  const tar = pipeline(blobBytes(blob), addAbortSignal(signal, createGunzip()), () => undefined)
+  const tar = pipeline(readBlobChunks(blob), addAbortSignal(signal, createGunzip()), () => undefined)
   let unpacked = 0
   let total = 0
   try {
-    for await (const { name, isFile, size, content } of unpackTar(tar, damaged)) {
+    for await (const { name, isFile, size, content } of readTarEntries(tar, damaged)) {
       unpacked += size + HEADER_BYTES
       if (unpacked > MAX_UNPACKED_BYTES) throw new UnreadableArchive('it is too large when it is unpacked')
       if (!isFile || !isWanted(name)) continue
-      if (size > MAX_FILE_BYTES) {
+      if (size > MAX_CONFIG_FILE_BYTES) {
         files.set(name, undefined)
         continue
       }
       total += size
-      if (files.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
+      if (files.size >= MAX_CONFIG_FILE_COUNT || total > MAX_TOTAL_CONFIG_BYTES)
+        throw new UnreadableArchive('it has too many files')
       files.set(name, decode(name, await buffer(content)))
     }
     return files

@@ -4,9 +4,9 @@ import { Gzip } from 'fflate'
 import { pack as createPack, type Pack } from 'tar-stream'
 import { addTarFile } from '../../../base/files/tar.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import type { ModuleTree } from '../../upstream/module-upstream.ts'
+import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
 
-export interface PackingResult {
+export interface PackModuleResult {
   /** SHA-256 of the tar inside, which identifies the files however they are compressed. Lowercase hexadecimal. */
   readonly tarDigest: string
   /** Bytes of all files together. */
@@ -23,10 +23,10 @@ const CHUNK_BYTES = 64 * 1024
  * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from reading the tree
  */
 export async function packModule(
-  tree: Pick<ModuleTree, 'files'>,
+  tree: Pick<ModuleFileTree, 'files'>,
   blob: Pick<IncomingBlob, 'append'>,
   signal: AbortSignal,
-): Promise<PackingResult> {
+): Promise<PackModuleResult> {
   const tar = createPack()
   const feeding = feed(tar, tree.files, signal)
   // The loop below reads the tar and fails with this error.
@@ -49,7 +49,7 @@ export async function packModule(
   return { tarDigest: hash.digest('hex'), unpackedBytes: await feeding }
 }
 
-async function feed(tar: Pack, files: ModuleTree['files'], signal: AbortSignal): Promise<number> {
+async function feed(tar: Pack, files: ModuleFileTree['files'], signal: AbortSignal): Promise<number> {
   let total = 0
   for (const [name, file] of files) {
     signal.throwIfAborted()

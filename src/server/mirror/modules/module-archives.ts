@@ -1,34 +1,34 @@
 import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { BlobStore, OpenBlob } from '../../store/blob-store.ts'
-import type { CacheOutcome, CacheResult, Call } from '../call.ts'
-import { notCached } from '../upstreams.ts'
-import type { CachedModules } from './cached-modules.ts'
-import type { FetchRequest } from './module-fetch.ts'
-import type { FleetModules, OriginFetch } from './module-fleet.ts'
-import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
-import { SourceChecks, type SourceChecksParts } from './source-checks.ts'
+import type { CacheOutcome, CacheResult, RequestContext } from '../call.ts'
+import { notCachedError } from '../upstreams.ts'
+import type { ModuleStore } from './cached-modules.ts'
+import type { ModuleFetchRequest } from './module-fetch.ts'
+import type { FleetModuleSync, ModuleOriginFetch } from './module-fleet.ts'
+import { listModuleArchiveStates, type ModuleArchiveState, type ModuleRecord } from './module-record.ts'
+import { ModuleRefChecker, type ModuleRefCheckerParts } from './source-checks.ts'
 
 /** How long a failed fetch is reported to clients that were told to retry. Later requests start a new fetch. */
 const FAILURE_TTL_MS = 10_000
 /** An archive that is evicted before it can be opened is fetched again, up to this many times. */
 const MAX_OPEN_ATTEMPTS = 3
 
-export interface ModuleArchivesParts extends SourceChecksParts {
-  readonly moduleStore: CachedModules
+export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
+  readonly moduleStore: ModuleStore
   readonly blobs: BlobStore
-  readonly fleet: FleetModules
+  readonly fleet: FleetModuleSync
 }
 
 /** Where clients get a module version. */
-export interface ModulePointer {
+export interface ModuleArchiveLocation {
   /** Directory in the archive; empty for the root. */
   readonly subfolder: string
   /** The archive's digest, or undefined while it is being fetched. */
@@ -51,14 +51,14 @@ interface PendingFetch {
 }
 
 /** What is known of an archive without opening it. */
-export interface ModuleArchiveFacts {
+export interface ModuleArchiveInfo {
   readonly digest: string
   /** In bytes; undefined while it is not cached. */
   readonly size: number | undefined
 }
 
 /** What is kept in memory of a module version beside its record. Times in milliseconds since 1970. */
-export interface RememberedModule {
+export interface ModuleFetchStatus {
   /** When its source was last checked for a move, successfully or not. */
   readonly checkedAt: number | undefined
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
@@ -66,22 +66,22 @@ export interface RememberedModule {
 }
 
 /** The archives of module versions: from the cache, or fetched once for all callers. */
-export class ModuleArchives {
-  readonly #parts: ModuleArchivesParts
+export class ModuleArchiveCache {
+  readonly #parts: ModuleArchiveCacheParts
   readonly #fetches: SingleFlight<ModuleRecord, FetchProgress>
-  readonly #checks: SourceChecks
+  readonly #checks: ModuleRefChecker
   /** Failures that happened after the client had stopped waiting. */
   readonly #unreportedFailures = new LRUCache<string, { at: number; error: unknown }>({ max: 1_000 })
   /** Why the last fetch failed, for `getFetchStatus`. */
   readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
 
-  constructor(parts: ModuleArchivesParts) {
+  constructor(parts: ModuleArchiveCacheParts) {
     this.#parts = parts
     this.#fetches = new SingleFlight({
       createProgress: () => ({ delayed: Promise.withResolvers(), requestedAt: 0 }),
       clientWork: parts.clientWork,
     })
-    this.#checks = new SourceChecks(parts)
+    this.#checks = new ModuleRefChecker(parts)
   }
 
   /**
@@ -89,15 +89,15 @@ export class ModuleArchives {
    * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
-  async get(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
+  async get(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
     const found = await this.#getOrJoin(id, call)
     if ('value' in found) return found
     throw pendingError(id)
   }
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
-  async getShared(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
-    await untilAborted(this.#parts.fleet.publish(id), call.cancelSignal)
+  async getShared(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    await awaitUnlessAborted(this.#parts.fleet.publish(id), call.cancelSignal)
     return await this.get(id, call)
   }
 
@@ -106,7 +106,7 @@ export class ModuleArchives {
    * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
    * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
    */
-  async locate(id: ModuleId, call: Call): Promise<CacheResult<ModulePointer>> {
+  async locate(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
     const found = await this.#getOrJoin(id, call, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
@@ -126,7 +126,7 @@ export class ModuleArchives {
    * identical.
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
    */
-  async open(id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
+  async open(id: ModuleId, digest: Sha256, call: RequestContext): Promise<CacheResult<OpenBlob>> {
     const { moduleStore, blobs, fleet } = this.#parts
     const openCached = async () => {
       const record = await moduleStore.find(id)
@@ -143,7 +143,7 @@ export class ModuleArchives {
    * Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it.
    * @throws the same errors as `get`
    */
-  async openLatest(id: ModuleId, call: Call): Promise<CacheResult<OpenBlob>> {
+  async openLatest(id: ModuleId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
     return await this.#openLatest(id, call)
   }
 
@@ -151,7 +151,7 @@ export class ModuleArchives {
    * Returns an archive's digest and size without opening or fetching it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED`
    */
-  async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
+  async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
     const own = await this.#parts.moduleStore.findIncludingRemoved(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
@@ -180,7 +180,7 @@ export class ModuleArchives {
   }
 
   /** Does not query the origin. */
-  getFetchStatus(id: ModuleId): RememberedModule {
+  getFetchStatus(id: ModuleId): ModuleFetchStatus {
     const name = formatModuleName(id)
     return {
       checkedAt: this.#checks.checkedAt(id),
@@ -197,9 +197,9 @@ export class ModuleArchives {
   /** The current state, or its fetch if that takes longer than the caller can wait. */
   async #getOrJoin(
     id: ModuleId,
-    call: Call,
+    call: RequestContext,
     { untilDelayed = false } = {},
-  ): Promise<CacheResult<ModuleState> | PendingFetch> {
+  ): Promise<CacheResult<ModuleArchiveState> | PendingFetch> {
     const name = formatModuleName(id)
     const cached = await this.find(id)
     const { fleet, sources } = this.#parts
@@ -207,9 +207,9 @@ export class ModuleArchives {
       fleet.used(id)
       return await this.#checks.current(id, cached, call)
     }
-    if (!sources.canFetch(id.address.hostname)) throw notCached(name)
+    if (!sources.canFetch(id.address.hostname)) throw notCachedError(name)
     const failure = this.#unreportedFailures.get(name)
-    if (failure !== undefined && isYoung(this.#parts.now() - failure.at, FAILURE_TTL_MS)) throw failure.error
+    if (failure !== undefined && isFresh(this.#parts.now() - failure.at, FAILURE_TTL_MS)) throw failure.error
     const { done, joined, progress } = this.#fetches.run(
       name,
       (fetchProgress, abandoned) => {
@@ -227,7 +227,7 @@ export class ModuleArchives {
     )
     progress().requestedAt = performance.now()
     const outcome = joined ? 'coalesced' : 'miss'
-    const isSettled = settledWithin(untilAborted(done, call.cancelSignal), call.deadline.remainingMs())
+    const isSettled = settledWithin(awaitUnlessAborted(done, call.cancelSignal), call.deadline.remainingMs())
     if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
       done.catch((error: unknown) => {
         // A purge stops only the requests that came before it.
@@ -236,11 +236,11 @@ export class ModuleArchives {
       })
       return { progress: progress(), outcome }
     }
-    return { value: (await untilAborted(done, call.cancelSignal)).state, outcome }
+    return { value: (await awaitUnlessAborted(done, call.cancelSignal)).state, outcome }
   }
 
   /** With `expected`, only the archive with this digest. */
-  async #openLatest(id: ModuleId, call: Call, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
+  async #openLatest(id: ModuleId, call: RequestContext, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
     for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
       const result = await this.get(id, call)
       const { digest } = result.value
@@ -251,7 +251,10 @@ export class ModuleArchives {
     throw unknownArchive(id)
   }
 
-  async #fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
+  async #fetch(
+    id: ModuleId,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetch, 'requestedAt'>,
+  ): Promise<ModuleRecord> {
     const { fetches, now, log } = this.#parts
     const name = formatModuleName(id)
     try {
@@ -269,7 +272,7 @@ export class ModuleArchives {
 }
 
 function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
-  return statesOf(record).some((state) => state.digest === digest)
+  return listModuleArchiveStates(record).some((state) => state.digest === digest)
 }
 
 function pendingError(id: ModuleId): MirrorError<'MODULE_PENDING'> {

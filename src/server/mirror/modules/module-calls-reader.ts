@@ -3,16 +3,26 @@ import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
-import { readModule } from '../../../terraform/hcl/module-needs.ts'
-import { type Needs, startReading } from '../../../terraform/hcl/needs.ts'
-import { type Directory, filesInMemory, joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { scanModuleRequirements } from '../../../terraform/hcl/module-needs.ts'
+import { type InitRequirements, startRequirementScan } from '../../../terraform/hcl/needs.ts'
+import {
+  createInMemoryFiles,
+  getParentPath,
+  joinSourcePath,
+  type SourceDirectory,
+  SourceTree,
+} from '../../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { readConfigurationFiles, UnreadableArchive } from './configuration-files.ts'
-import { CurrentCallsRecord, type ModuleCalls, summarizeCalls } from './module-calls.ts'
+import { readConfigFilesFromArchive, UnreadableArchive } from './configuration-files.ts'
+import {
+  currentModuleCallsRecordSchema,
+  type ModuleDependencySummary,
+  summarizeModuleDependencies,
+} from './module-calls.ts'
 import type { ModuleRecord } from './module-record.ts'
 
 export interface ModuleCallsReaderParts {
@@ -23,7 +33,7 @@ export interface ModuleCallsReaderParts {
 }
 
 /** The configuration files of a cached module. `path` is the directory of its root. */
-export interface ModuleFiles extends Directory {
+export interface ModuleConfigFiles extends SourceDirectory {
   /** The directories that the module publishes: its root, and each directory in `modules/`. */
   readonly published: readonly string[]
   /** All directories with configuration files, relative to its root. */
@@ -33,10 +43,13 @@ export interface ModuleFiles extends Directory {
 /** Reads the configuration files of cached modules. A summary for listings is recorded as `calls/DIGEST`. */
 export class ModuleCallsReader {
   readonly #parts: ModuleCallsReaderParts
-  readonly #known = new LRUCache<string, { readonly subfolder: string; readonly calls: ModuleCalls | null }>({
+  readonly #known = new LRUCache<
+    string,
+    { readonly subfolder: string; readonly calls: ModuleDependencySummary | null }
+  >({
     max: 1_000,
   })
-  readonly #reading = new SingleFlight<ModuleCalls | null>()
+  readonly #reading = new SingleFlight<ModuleDependencySummary | null>()
   /** One archive at a time, because unpacking keeps the CPU busy, and clients come first. */
   readonly #limit = new ConcurrencyLimit(1)
 
@@ -48,12 +61,12 @@ export class ModuleCallsReader {
    * Unpacks a module's configuration files into memory. Null if the archive is unreadable, undefined if not cached.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async open({ address, version, state }: ModuleRecord): Promise<ModuleFiles | null | undefined> {
+  async open({ address, version, state }: ModuleRecord): Promise<ModuleConfigFiles | null | undefined> {
     const { blobs, shutdown, log } = this.#parts
     await using blob = await blobs.open(state.digest)
     if (blob === undefined) return undefined
     try {
-      const texts = await this.#limit.run(() => readConfigurationFiles(blob, shutdown))
+      const texts = await this.#limit.run(() => readConfigFilesFromArchive(blob, shutdown))
       return toModuleFiles(texts, `${address} ${version}`, state.subfolder)
     } catch (error) {
       if (!(error instanceof UnreadableArchive)) throw error
@@ -66,7 +79,7 @@ export class ModuleCallsReader {
    * What Terraform installs for the published directories of a cached module. Null if the files cannot be read.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async read(record: ModuleRecord): Promise<ModuleCalls | null> {
+  async read(record: ModuleRecord): Promise<ModuleDependencySummary | null> {
     const { digest, subfolder } = record.state
     const known = this.#known.get(digest)
     if (known?.subfolder === subfolder) return known.calls
@@ -74,7 +87,7 @@ export class ModuleCallsReader {
   }
 
   /** Like `read`, for the configuration files of a version that is not cached. Records nothing. */
-  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleId): Promise<ModuleCalls> {
+  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleId): Promise<ModuleDependencySummary> {
     return this.#summarize(toModuleFiles(texts, formatModuleName(id), ''))
   }
 
@@ -87,10 +100,10 @@ export class ModuleCallsReader {
     for (const kind of ['calls', 'tofu-calls']) await this.#parts.records.delete([kind, digest])
   }
 
-  async #load(record: ModuleRecord): Promise<ModuleCalls | null> {
+  async #load(record: ModuleRecord): Promise<ModuleDependencySummary | null> {
     const { records } = this.#parts
     const { digest, subfolder } = record.state
-    let stored = CurrentCallsRecord.safeParse(await records.get(['calls', digest])).data
+    let stored = currentModuleCallsRecordSchema.safeParse(await records.get(['calls', digest])).data
     if (stored?.subfolder !== subfolder) {
       const files = await this.open(record)
       if (files === undefined) return null
@@ -101,23 +114,27 @@ export class ModuleCallsReader {
     return stored.calls
   }
 
-  async #summarize({ tree, published }: ModuleFiles): Promise<ModuleCalls> {
+  async #summarize({ tree, published }: ModuleConfigFiles): Promise<ModuleDependencySummary> {
     const { shutdown: signal } = this.#parts
-    const entries: Needs[] = []
+    const entries: InitRequirements[] = []
     for (const path of published) {
-      const reading = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
-      await readModule({ tree, path }, reading)
+      const reading = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
+      await scanModuleRequirements({ tree, path }, reading)
       entries.push(reading.needs)
     }
-    return summarizeCalls(entries)
+    return summarizeModuleDependencies(entries)
   }
 }
 
-function toModuleFiles(texts: ReadonlyMap<string, string | undefined>, name: string, subfolder: string): ModuleFiles {
-  const path = joinPath('', subfolder)
-  const tree = new SourceTree({ ...filesInMemory(texts), describe: (file) => `${name} //${file}` })
-  const all = [...new Set([...texts.keys()].map(parentOf))]
-  const submodules = all.filter((each) => parentOf(each) === joinPath(path, 'modules'))
+function toModuleFiles(
+  texts: ReadonlyMap<string, string | undefined>,
+  name: string,
+  subfolder: string,
+): ModuleConfigFiles {
+  const path = joinSourcePath('', subfolder)
+  const tree = new SourceTree({ ...createInMemoryFiles(texts), describe: (file) => `${name} //${file}` })
+  const all = [...new Set([...texts.keys()].map(getParentPath))]
+  const submodules = all.filter((each) => getParentPath(each) === joinSourcePath(path, 'modules'))
   const directories = all.map((each) => posix.relative(`/${path}`, `/${each}`)).filter((each) => !each.startsWith('..'))
   return { tree, path, published: [path, ...submodules], directories }
 }

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type { Needs } from '../../../terraform/hcl/needs.ts'
+import type { InitRequirements } from '../../../terraform/hcl/needs.ts'
 import { formatModuleSource, parseModuleSource } from '../../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 
@@ -9,7 +9,7 @@ import { formatProviderAddress } from '../../../terraform/protocol/provider-addr
 const dependencySchema = z.object({ source: z.string(), version: z.string().nullable() })
 type Dependency = z.infer<typeof dependencySchema>
 
-const ModuleCalls = z.object({
+const ModuleDependencySummary = z.object({
   modules: z.array(dependencySchema),
   /** Sources that no registry serves, without query and credentials. */
   otherSources: z.array(z.string()),
@@ -17,25 +17,25 @@ const ModuleCalls = z.object({
 })
 
 /** The modules and providers that a module depends on, for display. The lists are sorted and have no duplicates. */
-export type ModuleCalls = z.infer<typeof ModuleCalls>
+export type ModuleDependencySummary = z.infer<typeof ModuleDependencySummary>
 
 /** The calls of the module in `subfolder` of an archive; null if the archive could not be read. */
-export const CurrentCallsRecord = z.object({
+export const currentModuleCallsRecordSchema = z.object({
   format: z.literal(2),
   subfolder: z.string(),
-  calls: ModuleCalls.nullable(),
+  calls: ModuleDependencySummary.nullable(),
 })
 
 /** Format 1 is valid but never used: its reader missed calls, so the archive is read again. */
-export const CallsRecord = z.union([CurrentCallsRecord, z.object({ format: z.literal(1) })])
+export const moduleCallsRecordSchema = z.union([currentModuleCallsRecordSchema, z.object({ format: z.literal(1) })])
 
 /** Combines the requirements of several directories, each of which can be called on its own. */
-export function summarizeCalls(entries: readonly Needs[]): ModuleCalls {
+export function summarizeModuleDependencies(entries: readonly InitRequirements[]): ModuleDependencySummary {
   const modules: Dependency[] = []
   const otherSources = new Set<string>()
   for (const { source, version } of entries.flatMap(({ calls }) => calls)) {
     const address = findRegistrySource(source)
-    if (address === undefined) otherSources.add(showSource(source))
+    if (address === undefined) otherSources.add(redactModuleSource(source))
     else modules.push({ source: address, version: version ?? null })
   }
   // All directories of one configuration use the same version of a provider.
@@ -52,7 +52,7 @@ export function summarizeCalls(entries: readonly Needs[]): ModuleCalls {
 }
 
 /** Removes the parts of any source that may be secret. */
-export function showSource(text: string): string {
+export function redactModuleSource(text: string): string {
   const [, getter = '', written = ''] = /^((?:[a-z0-9]+::)?)(.*)$/s.exec(text.slice(0, 1_000)) ?? []
   // The URL parser does not recognize a password with an unescaped slash, or one in a source without a scheme.
   const rest = URL.parse(written)?.host ? written : written.replace(/^([\w+]+:\/\/)?[^/@:]*:(?!\/)[^?]*@/, '$1…@')

@@ -2,10 +2,10 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { ModuleRevision } from '../../upstream/module-upstream.ts'
-import type { ModuleState } from './module-record.ts'
+import type { ModuleArchiveState } from './module-record.ts'
 
 /** Files that an origin offers for a version, before they are cached. */
-export interface Offered {
+export interface FetchedModuleContent {
   readonly tarDigest: string
   /** SHA-256 of the archive that clients would get. */
   readonly digest: string
@@ -13,19 +13,19 @@ export interface Offered {
 }
 
 /** Throws if the offered files must not be cached. */
-export type Judge = (offered: Offered) => void
+export type ModuleContentCheck = (offered: FetchedModuleContent) => void
 
 /** For a branch, whose files may change. */
-export function acceptAll(): void {}
+export function acceptAnyModuleContent(): void {}
 
 /** The first copy wins, even after its bytes were lost. Only a branch may bring other files. */
-export function isChanged(cached: ModuleState, offered: Offered): boolean {
+export function hasFrozenModuleChanged(cached: ModuleArchiveState, offered: FetchedModuleContent): boolean {
   return cached.tarDigest !== offered.tarDigest && !(cached.revision.kind === 'commit' && cached.revision.moving)
 }
 
 /** @throws MirrorError `RELEASE_CHANGED` */
-export function assertUnchanged(id: ModuleId, cached: ModuleState, offered: Offered): void {
-  if (!isChanged(cached, offered)) return
+export function assertModuleUnchanged(id: ModuleId, cached: ModuleArchiveState, offered: FetchedModuleContent): void {
+  if (!hasFrozenModuleChanged(cached, offered)) return
   throw new MirrorError('RELEASE_CHANGED', `${describeChange(id, cached, offered)}; rejected`, {
     address: formatModuleAddress(id.address),
     version: id.version,
@@ -36,7 +36,11 @@ export function assertUnchanged(id: ModuleId, cached: ModuleState, offered: Offe
 }
 
 /** The error that reports a changed module to an operator, who can accept the change. */
-export function acceptRequired(id: ModuleId, cached: ModuleState, offered: Offered): MirrorError<'ACCEPT_REQUIRED'> {
+export function moduleChangeNotAcceptedError(
+  id: ModuleId,
+  cached: ModuleArchiveState,
+  offered: FetchedModuleContent,
+): MirrorError<'ACCEPT_REQUIRED'> {
   const message = `${describeChange(id, cached, offered)}; the cached files stay, unless you accept the change`
   return new MirrorError('ACCEPT_REQUIRED', message, {
     address: formatModuleAddress(id.address),
@@ -45,7 +49,7 @@ export function acceptRequired(id: ModuleId, cached: ModuleState, offered: Offer
   })
 }
 
-function describeChange(id: ModuleId, cached: ModuleState, offered: Offered): string {
+function describeChange(id: ModuleId, cached: ModuleArchiveState, offered: FetchedModuleContent): string {
   const [was, is] = [cached.revision, offered.revision].map((revision) =>
     revision.kind === 'commit' ? revision.commit : revision.digest,
   )

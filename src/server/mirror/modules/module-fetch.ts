@@ -5,27 +5,34 @@ import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
+import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/document-limit.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { ModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { MirrorObserver } from '../../cache/observer.ts'
+import type { FetchObserver } from '../../cache/observer.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
-import { type ModuleUpstreamFor, notCached, type Sources } from '../upstreams.ts'
-import type { CachedModules } from './cached-modules.ts'
-import { acceptAll, acceptRequired, assertUnchanged, isChanged, type Judge, type Offered } from './module-change.ts'
-import type { FleetModules, OriginFetch } from './module-fleet.ts'
-import type { ModuleLists } from './module-lists.ts'
-import { type ModuleRecord, statesOf } from './module-record.ts'
-import type { ModuleRecorder, PackedArchive, RecordedChange } from './module-recorder.ts'
+import { type ModuleUpstreamLookup, notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import type { ModuleStore } from './cached-modules.ts'
+import {
+  acceptAnyModuleContent,
+  assertModuleUnchanged,
+  type FetchedModuleContent,
+  hasFrozenModuleChanged,
+  type ModuleContentCheck,
+  moduleChangeNotAcceptedError,
+} from './module-change.ts'
+import type { FleetModuleSync, ModuleOriginFetch } from './module-fleet.ts'
+import type { ModuleVersionLists } from './module-lists.ts'
+import { listModuleArchiveStates, type ModuleRecord } from './module-record.ts'
+import type { ModuleRecorder, ModuleRecordUpdate, PackedModuleArchive } from './module-recorder.ts'
 
 /** The timeout for downloading a module. A repository with a long history takes minutes. */
 const DOWNLOAD_TIMEOUT_MS = 15 * 60_000
 /** Modules of one origin that are fetched at the same time. Each may run git, or a thread that unpacks. */
 const MAX_FETCHES_PER_ORIGIN = 8
 
-export interface FetchRequest {
+export interface ModuleFetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   /** Fires when no one wants the module any more. */
@@ -36,15 +43,15 @@ export interface FetchRequest {
   readonly onDelayed?: () => void
 }
 
-export interface ModuleFetchesParts {
-  readonly moduleStore: CachedModules
-  readonly lists: ModuleLists
+export interface ModuleFetcherParts {
+  readonly moduleStore: ModuleStore
+  readonly lists: ModuleVersionLists
   readonly recorder: ModuleRecorder
-  readonly sources: Sources
-  readonly upstreamFor: ModuleUpstreamFor
-  readonly fleet: FleetModules
+  readonly sources: UpstreamAvailability
+  readonly upstreamFor: ModuleUpstreamLookup
+  readonly fleet: FleetModuleSync
   readonly shutdown: AbortSignal
-  readonly observer: MirrorObserver
+  readonly observer: FetchObserver
   readonly now: () => number
   readonly log: Log
   /** The timeout for downloading a module. Default 15 minutes. */
@@ -52,13 +59,13 @@ export interface ModuleFetchesParts {
 }
 
 /** Locates a module at its origin, downloads and packs it, stores the blob, and finally writes the record. */
-export class ModuleFetches {
-  readonly #parts: ModuleFetchesParts
+export class ModuleFetcher {
+  readonly #parts: ModuleFetcherParts
   /** Tags that were found to point to another commit. */
   readonly #moved = new LRUCache<string, { readonly at: number; readonly offered: string }>({ max: 1_000 })
   readonly #limits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
 
-  constructor(parts: ModuleFetchesParts) {
+  constructor(parts: ModuleFetcherParts) {
     this.#parts = parts
   }
 
@@ -66,7 +73,10 @@ export class ModuleFetches {
    * Fetches a version that is not cached. If it was cached before, in any letter case, it must be identical.
    * @throws the same errors as `ModuleArchiveCache.get`, except `MODULE_PENDING`
    */
-  async fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
+  async fetch(
+    id: ModuleId,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetch, 'requestedAt'>,
+  ): Promise<ModuleRecord> {
     const { fleet } = this.#parts
     const locate = () => this.#prepare(id, request)
     const attempt = () => fleet.fetch(id, { ...request, locate })
@@ -77,22 +87,28 @@ export class ModuleFetches {
   }
 
   /** See `ModuleOriginFetch.locate`. */
-  async #prepare(id: ModuleId, request: FetchRequest): ReturnType<OriginFetch['locate']> {
+  async #prepare(id: ModuleId, request: ModuleFetchRequest): ReturnType<ModuleOriginFetch['locate']> {
     const { moduleStore, lists, sources } = this.#parts
-    if (sources.isSealed(id.address.hostname)) throw notCached(formatModuleName(id))
+    if (sources.isSealed(id.address.hostname)) throw notCachedError(formatModuleName(id))
     const { hops, abandoned: cancelSignal } = request
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, cancelSignal }
+    const call = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, call)
     const tieOrder = await lists.tieOrder(id)
     const location = await this.#locate(id, spelling, request)
     request.onLocated?.(getServedSubdirectory(location))
     return async (first) => {
       const own = await moduleStore.findIncludingRemoved(id)
-      const earlier = own && first && isChanged(own.state, first.state) ? own : (first ?? own)
+      const earlier = own && first && hasFrozenModuleChanged(own.state, first.state) ? own : (first ?? own)
       const pinned = earlier ?? (await moduleStore.findCaseVariant(id))
-      const checkContent = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
+      const checkContent = (offered: FetchedModuleContent): void =>
+        pinned && assertModuleUnchanged(id, pinned.state, offered)
       await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
-      return await this.#record(id, packed, { spelling, tieOrder, before: earlier, earlier: statesOf(earlier) })
+      return await this.#record(id, packed, {
+        spelling,
+        tieOrder,
+        before: earlier,
+        earlier: listModuleArchiveStates(earlier),
+      })
     }
   }
 
@@ -101,12 +117,12 @@ export class ModuleFetches {
    * reported, and the cached commit stays.
    * @throws MirrorError `UPSTREAM_*`, `MODULE_*`, `STORAGE_*`
    */
-  async checkForMovedRef(id: ModuleId, cached: ModuleRecord, request: FetchRequest): Promise<ModuleRecord> {
+  async checkForMovedRef(id: ModuleId, cached: ModuleRecord, request: ModuleFetchRequest): Promise<ModuleRecord> {
     const { revision, source: cachedSource } = cached.state
     if (revision.kind === 'archive') return cached
     const location = await this.#locate(id, cached.spelling, request)
     const { source } = location
-    const current = await this.#withTimeout(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
+    const current = await this.#withTimeout(METADATA_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).currentCommit(location, upstreamRequest),
     )
     const offeredCommit = current ?? (source.kind === 'git' ? source.ref : undefined)
@@ -114,9 +130,13 @@ export class ModuleFetches {
     if (offeredCommit === undefined || revision.commit.startsWith(offeredCommit)) return cached
     if (revision.moving) {
       await using packed = await this.#withOriginLimit(id, () =>
-        this.#pack(id, location, { request, checkContent: acceptAll }),
+        this.#pack(id, location, { request, checkContent: acceptAnyModuleContent }),
       )
-      return await this.#record(id, packed, { spelling: cached.spelling, before: cached, earlier: statesOf(cached) })
+      return await this.#record(id, packed, {
+        spelling: cached.spelling,
+        before: cached,
+        earlier: listModuleArchiveStates(cached),
+      })
     }
     this.#moved.set(formatModuleName(id), { at: this.#parts.now(), offered: offeredCommit })
     this.#parts.observer.releaseChanged(formatModuleName(id))
@@ -139,22 +159,27 @@ export class ModuleFetches {
   async refetch(
     id: ModuleId,
     cached: ModuleRecord,
-    { replace, ...request }: FetchRequest & { replace: boolean },
+    { replace, ...request }: ModuleFetchRequest & { replace: boolean },
   ): Promise<ModuleRecord> {
     const { lists } = this.#parts
     const { hops, abandoned: cancelSignal } = request
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, cancelSignal }
+    const call = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, call)
     const location = await this.#locate(id, spelling, request)
-    const checkContent = (offered: Offered): void => {
-      if (!replace && isChanged(cached.state, offered)) throw acceptRequired(id, cached.state, offered)
+    const checkContent = (offered: FetchedModuleContent): void => {
+      if (!replace && hasFrozenModuleChanged(cached.state, offered))
+        throw moduleChangeNotAcceptedError(id, cached.state, offered)
     }
     await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
     const { state } = packed
     const sameFiles = state.tarDigest === cached.state.tarDigest
     if (sameFiles && (!replace || isDeepStrictEqual(state.revision, cached.state.revision))) return cached
     const moving = cached.state.revision.kind === 'commit' && cached.state.revision.moving
-    return await this.#record(id, packed, { spelling, before: cached, earlier: moving ? statesOf(cached) : [] })
+    return await this.#record(id, packed, {
+      spelling,
+      before: cached,
+      earlier: moving ? listModuleArchiveStates(cached) : [],
+    })
   }
 
   /** The last seen commit of a cached version's tag, if the tag was moved. Does not query the origin. */
@@ -162,8 +187,8 @@ export class ModuleFetches {
     return this.#moved.peek(formatModuleName(id))
   }
 
-  async #locate(id: ModuleId, spelling: string, request: FetchRequest): Promise<ModuleLocation> {
-    return await this.#withTimeout(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
+  async #locate(id: ModuleId, spelling: string, request: ModuleFetchRequest): Promise<ModuleDownloadLocation> {
+    return await this.#withTimeout(METADATA_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).locate(id.address, spelling, upstreamRequest),
     )
   }
@@ -177,9 +202,9 @@ export class ModuleFetches {
 
   async #pack(
     id: ModuleId,
-    location: ModuleLocation,
-    { request, checkContent }: { request: FetchRequest; checkContent: Judge },
-  ): Promise<PackedArchive> {
+    location: ModuleDownloadLocation,
+    { request, checkContent }: { request: ModuleFetchRequest; checkContent: ModuleContentCheck },
+  ): Promise<PackedModuleArchive> {
     const { filesMs = DOWNLOAD_TIMEOUT_MS, recorder, observer, log } = this.#parts
     const source = describeSource(location)
     observer.downloading(1)
@@ -192,7 +217,7 @@ export class ModuleFetches {
     return packed
   }
 
-  async #record(id: ModuleId, packed: PackedArchive, change: RecordedChange): Promise<ModuleRecord> {
+  async #record(id: ModuleId, packed: PackedModuleArchive, change: ModuleRecordUpdate): Promise<ModuleRecord> {
     const record = await this.#parts.recorder.record(id, packed, change)
     this.#moved.delete(formatModuleName(id))
     return record
@@ -200,14 +225,14 @@ export class ModuleFetches {
 
   #upstream(id: ModuleId): ModuleUpstream {
     const upstream = this.#parts.upstreamFor(id.address.hostname)
-    if (upstream === undefined) throw notCached(formatModuleName(id))
+    if (upstream === undefined) throw notCachedError(formatModuleName(id))
     return upstream
   }
 
   /** @throws MirrorError `UPSTREAM_TIMEOUT` */
   async #withTimeout<T>(
     ms: number,
-    { id, request: { hops, abandoned } }: { id: ModuleId; request: FetchRequest },
+    { id, request: { hops, abandoned } }: { id: ModuleId; request: ModuleFetchRequest },
     work: (request: UpstreamRequest) => Promise<T>,
   ): Promise<T> {
     abandoned.throwIfAborted()
@@ -223,12 +248,12 @@ export class ModuleFetches {
 }
 
 /** The source for records and logs, without parts that may be secret. */
-function describeSource({ source }: ModuleLocation): string {
+function describeSource({ source }: ModuleDownloadLocation): string {
   const ref = source.kind === 'git' && source.ref !== undefined ? ` at ${source.ref}` : ''
   return `${source.kind === 'git' ? 'git::' : ''}${redactUrl(source.url)}${ref}`
 }
 
 /** The single top directory that `*` stands for is removed when the archive is made. */
-function getServedSubdirectory({ source }: ModuleLocation): string {
+function getServedSubdirectory({ source }: ModuleDownloadLocation): string {
   return source.subfolder.replace(/^\*(?:\/|$)/, '')
 }

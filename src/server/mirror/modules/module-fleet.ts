@@ -3,7 +3,7 @@ import type { ModuleId } from '../../cache/item-name.ts'
 import type { ModuleRecord } from './module-record.ts'
 
 /** The steps of fetching a module from its origin, and who waits for it. */
-export interface OriginFetch {
+export interface ModuleOriginFetch {
   readonly abandoned: AbortSignal
   /** When the last caller requested the module, as `performance.now()`. */
   readonly requestedAt: () => number
@@ -16,7 +16,7 @@ export interface OriginFetch {
 }
 
 /** A new record, the one that it was checked against, and `PackedModuleArchive.assertWanted`. */
-export interface ModuleOffer {
+export interface ProposedModuleRecord {
   readonly record: ModuleRecord
   readonly before: ModuleRecord | undefined
   readonly assertWanted: () => void
@@ -26,14 +26,14 @@ export interface ModuleOffer {
  * What the use cases of modules need from the other replicas. `server/fleet` and `NO_OP_FLEET` implement it. Methods
  * that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
  */
-export interface FleetModules {
+export interface FleetModuleSync {
   /**
    * Caches a version from the bucket. If it is not there, one replica fetches it from the origin, and errors from that
    * fetch are thrown too.
    */
-  fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord>
+  fetch(id: ModuleId, origin: ModuleOriginFetch): Promise<ModuleRecord>
   /** Records a version in the bucket and here, and returns the record that was first. Undefined without a bucket. */
-  record(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord | undefined>
+  record(id: ModuleId, offer: ProposedModuleRecord): Promise<ModuleRecord | undefined>
   /** The record in the bucket. */
   find(id: ModuleId): Promise<ModuleRecord | undefined>
   /** Caches an archive to which another replica may have sent a client, if the bucket has it. */

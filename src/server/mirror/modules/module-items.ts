@@ -1,37 +1,43 @@
-import { inBatches } from '../../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../../base/concurrency/in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { findModuleAddress, formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { asCanonicalModuleAddress, formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { CachedFile, FileGroup, ItemRecords, Recorded, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type {
+  CachedFile,
+  ItemRecordStore,
+  RecordedVersionContents,
+  RecordSchemas,
+  VersionFileGroup,
+} from '../../cache/inventory/item-records.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { CachedModules } from './cached-modules.ts'
-import { CallsRecord } from './module-calls.ts'
-import { ModuleRecord, moduleItem, statesOf } from './module-record.ts'
+import type { ModuleStore } from './cached-modules.ts'
+import { moduleCallsRecordSchema } from './module-calls.ts'
+import { listModuleArchiveStates, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 
-export class ModuleItems implements ItemRecords, RecordSchemas {
+export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
-  readonly derivedSchemas = { calls: CallsRecord, 'tofu-calls': CallsRecord }
-  readonly #cachedModules: CachedModules
+  readonly derivedSchemas = { calls: moduleCallsRecordSchema, 'tofu-calls': moduleCallsRecordSchema }
+  readonly #cachedModules: ModuleStore
 
-  constructor(cachedModules: CachedModules) {
+  constructor(cachedModules: ModuleStore) {
     this.#cachedModules = cachedModules
   }
 
   ownerOf([, hostname = '', namespace = '', name = '', targetSystem = '', versionName = '']: RecordKey) {
-    const address = findModuleAddress({ hostname, namespace, name, targetSystem })
+    const address = asCanonicalModuleAddress({ hostname, namespace, name, targetSystem })
     const version = parseModuleVersion(versionName)
     return address && version && ({ kind: this.kind, address, version } as const)
   }
 
-  async *recorded(): AsyncIterable<Recorded> {
+  async *recorded(): AsyncIterable<RecordedVersionContents> {
     for await (const address of this.#cachedModules.modules()) {
       const versions = await this.#cachedModules.cachedVersions(address)
-      yield* inBatches(versions, async (version) => {
+      yield* mapInBatches(versions, async (version) => {
         const record = await this.#cachedModules.read({ address, version })
-        const items = record === undefined ? [] : [moduleItem(formatModuleName({ address, version }), record)]
+        const items = record === undefined ? [] : [toCachedModuleItem(formatModuleName({ address, version }), record)]
         return { items, evidence: [] }
       })
     }
@@ -41,14 +47,14 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
     const id = parseItemName(name)
     if (id?.kind !== 'module') return undefined
     const record = await this.#cachedModules.read(id)
-    return record && moduleItem(name, record)
+    return record && toCachedModuleItem(name, record)
   }
 
   lock(id: ItemVersion & ModuleId) {
     return this.#cachedModules.lock(id)
   }
 
-  async *files(prefix: string): AsyncIterable<FileGroup> {
+  async *files(prefix: string): AsyncIterable<VersionFileGroup> {
     for await (const address of this.#cachedModules.modules()) {
       const moduleName = formatModuleAddress(address)
       if (!moduleName.startsWith(prefix) && !prefix.startsWith(moduleName)) continue
@@ -63,8 +69,8 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
     const record = await this.#cachedModules.read({ address, version })
     if (record === undefined) return []
     const id = { kind: 'module', address, version } as const
-    const item = moduleItem(name, record)
-    return statesOf(record).map(({ digest }, index) => {
+    const item = toCachedModuleItem(name, record)
+    return listModuleArchiveStates(record).map(({ digest }, index) => {
       return { digest, use: { kind: 'item', item, id }, isRequired: index === 0 }
     })
   }

@@ -1,53 +1,53 @@
 import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import type { DescribedModule } from '../../../terraform/protocol/module-registry.ts'
-import type { ListedModuleVersion, ModuleVersions } from '../../../terraform/protocol/module-versions.ts'
+import type { ModuleVersionsAndSource } from '../../../terraform/protocol/module-registry.ts'
+import type { ListedModuleVersion, ModuleVersionList } from '../../../terraform/protocol/module-versions.ts'
 import {
-  comparePrecedence,
-  findTies,
+  compareVersionPrecedence,
+  findEquivalentVersions,
   sortByVersion,
   type Version,
 } from '../../../terraform/protocol/versions/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
-import { moduleVersion } from '../../cache/stored-record.ts'
-import type { CacheResult, Call } from '../call.ts'
-import { chooseFailure } from '../fleet-failure.ts'
-import type { FleetVersions } from '../fleet-versions.ts'
-import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
-import { type ModuleUpstreamFor, notCached, type Sources } from '../upstreams.ts'
-import type { CachedModules } from './cached-modules.ts'
+import { moduleVersionSchema } from '../../cache/stored-record.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import { chooseOriginOrBucketError } from '../fleet-failure.ts'
+import type { FleetVersionSource } from '../fleet-versions.ts'
+import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../origin-lists.ts'
+import { type ModuleUpstreamLookup, notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import type { ModuleStore } from './cached-modules.ts'
 import type { ModuleRecord } from './module-record.ts'
 
 /** What a list needs from the record of a cached version. */
 type CachedVersion = Pick<ModuleRecord, 'version' | 'tieOrder'>
 
-export interface ModuleListsParts extends OriginListsParts {
-  readonly moduleStore: CachedModules
-  readonly sources: Sources
-  readonly upstreamFor: ModuleUpstreamFor
-  readonly fleet: FleetVersions<ModuleAddress, CachedVersion>
+export interface ModuleVersionListsParts extends VersionListCacheParts {
+  readonly moduleStore: ModuleStore
+  readonly sources: UpstreamAvailability
+  readonly upstreamFor: ModuleUpstreamLookup
+  readonly fleet: FleetVersionSource<ModuleAddress, CachedVersion>
 }
 
 /** Lists the versions of a module: the origin's list, merged with the cached versions. */
-export class ModuleLists {
-  readonly #cachedModules: CachedModules
-  readonly #sources: Sources
-  readonly #fleet: ModuleListsParts['fleet']
-  readonly #lists: OriginLists<ModuleAddress, ModuleVersions>
+export class ModuleVersionLists {
+  readonly #cachedModules: ModuleStore
+  readonly #sources: UpstreamAvailability
+  readonly #fleet: ModuleVersionListsParts['fleet']
+  readonly #lists: VersionListCache<ModuleAddress, ModuleVersionList>
 
-  constructor(parts: ModuleListsParts) {
+  constructor(parts: ModuleVersionListsParts) {
     const { moduleStore, upstreamFor } = parts
     this.#cachedModules = moduleStore
     this.#sources = parts.sources
     this.#fleet = parts.fleet
-    this.#lists = new OriginLists(parts, {
+    this.#lists = new VersionListCache(parts, {
       name: 'module',
       formatAddress: formatModuleAddress,
       parse: parseStoredModuleVersions,
       fetch: async (address, request) => {
         const upstream = upstreamFor(address.hostname)
-        if (upstream === undefined) throw notCached(formatModuleAddress(address))
+        if (upstream === undefined) throw notCachedError(formatModuleAddress(address))
         return await upstream.versions(address, request)
       },
     })
@@ -58,7 +58,7 @@ export class ModuleLists {
    * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
+  async list(address: ModuleAddress, call: RequestContext): Promise<CacheResult<readonly Version[]>> {
     const result = await this.describe(address, call)
     return { ...result, value: result.value.versions }
   }
@@ -67,7 +67,7 @@ export class ModuleLists {
    * The same versions, with the source that the origin names.
    * @throws the same errors as `list`
    */
-  async describe(address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
+  async describe(address: ModuleAddress, call: RequestContext): Promise<CacheResult<ModuleVersionsAndSource>> {
     const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries, failure } = await this.#fleet.all(address, { call, hasOwn: cached.length > 0 })
@@ -75,7 +75,7 @@ export class ModuleLists {
     }
     if (this.#sources.isSealed(address.hostname)) {
       const { versions, failure } = await withoutOrigin()
-      if (versions.length === 0) throw failure ?? notCached(formatModuleAddress(address))
+      if (versions.length === 0) throw failure ?? notCachedError(formatModuleAddress(address))
       const value = { versions, source: undefined }
       return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
     }
@@ -88,7 +88,7 @@ export class ModuleLists {
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { versions, failure } = await withoutOrigin()
-      if (versions.length === 0) throw chooseFailure(error, failure)
+      if (versions.length === 0) throw chooseOriginOrBucketError(error, failure)
       return { value: { versions, source: undefined }, outcome: 'stale', reason: error }
     }
   }
@@ -97,7 +97,7 @@ export class ModuleLists {
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws the same errors as `VersionListCache.getVersion`
    */
-  getVersion({ address, version }: ModuleId, call: Call): Promise<ListedModuleVersion> {
+  getVersion({ address, version }: ModuleId, call: RequestContext): Promise<ListedModuleVersion> {
     return this.#lists.getVersion(address, version, call)
   }
 
@@ -108,7 +108,7 @@ export class ModuleLists {
 
   /** See `ModuleRecord.tieOrder`. Does not query the origin. */
   async tieOrder({ address, version }: ModuleId): Promise<Version[] | undefined> {
-    const tied = findTies(await this.#lastListed(address), version)
+    const tied = findEquivalentVersions(await this.#lastListed(address), version)
     return tied.length > 1 ? tied : undefined
   }
 
@@ -116,12 +116,12 @@ export class ModuleLists {
    * The list as the origin gives it now.
    * @throws the same errors as `VersionListCache.fetch`
    */
-  fetch(address: ModuleAddress, call: Call): Promise<ModuleVersions> {
+  fetch(address: ModuleAddress, call: RequestContext): Promise<ModuleVersionList> {
     return this.#lists.fetch(address, call)
   }
 
   /** The cached state of the origin's list. Does not query the origin. */
-  peek(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
+  peek(address: ModuleAddress): Promise<CachedVersionListState<ModuleVersionList>> {
     return this.#lists.peek(address)
   }
 
@@ -138,7 +138,8 @@ export class ModuleLists {
   ): Promise<Version[]> {
     const cached = new Set([...own, ...versionsOf(shared)].sort())
     const sorted = sortKeepingTies(cached)
-    const isTied = (version: Version, other: Version | undefined) => other && comparePrecedence(version, other) === 0
+    const isTied = (version: Version, other: Version | undefined) =>
+      other && compareVersionPrecedence(version, other) === 0
     const tied = sorted.filter((version, at) => isTied(version, sorted[at - 1]) || isTied(version, sorted[at + 1]))
     if (tied.length === 0) return sorted
     const records: (CachedVersion | undefined)[] = [...shared]
@@ -168,12 +169,14 @@ function sortKeepingTies(versions: Iterable<Version>): Version[] {
 }
 
 const storedModuleVersionsSchema = z.object({
-  versions: z.array(z.object({ version: moduleVersion, spelling: z.string(), publishedAt: z.number().optional() })),
+  versions: z.array(
+    z.object({ version: moduleVersionSchema, spelling: z.string(), publishedAt: z.number().optional() }),
+  ),
   source: z.string().optional(),
   problems: z.array(z.string()),
 })
 
 /** Reads a cached list; undefined if it is not one, for example because another version of the program wrote it. */
-function parseStoredModuleVersions(stored: unknown): ModuleVersions | undefined {
+function parseStoredModuleVersions(stored: unknown): ModuleVersionList | undefined {
   return storedModuleVersionsSchema.safeParse(stored).data
 }

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import { moduleVersion, sha256 } from '../../cache/stored-record.ts'
+import { moduleVersionSchema, storedSha256Schema } from '../../cache/stored-record.ts'
 
 const revisionSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('commit'), commit: z.string(), moving: z.boolean() }),
@@ -10,10 +10,10 @@ const revisionSchema = z.discriminatedUnion('kind', [
 /** One state of a module version's files. */
 const moduleStateSchema = z.object({
   /** The blob that clients get: a `.tar.gz`. */
-  digest: sha256,
+  digest: storedSha256Schema,
   size: z.number().int().nonnegative(),
   /** SHA-256 of the tar inside, which identifies the files however they were compressed. */
-  tarDigest: sha256,
+  tarDigest: storedSha256Schema,
   unpackedBytes: z.number().int().nonnegative(),
   files: z.number().int().positive(),
   /** Where the files came from, without query and credentials. */
@@ -26,20 +26,20 @@ const moduleStateSchema = z.object({
   fetchedAt: z.string().optional(),
 })
 /** One state of a module version's files, and where it came from. */
-export type ModuleState = z.infer<typeof moduleStateSchema>
+export type ModuleArchiveState = z.infer<typeof moduleStateSchema>
 
 /** A cached module version, written after its blob. Its state never changes unless it follows a branch. */
 export const ModuleRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  version: moduleVersion,
+  version: moduleVersionSchema,
   /** The version as the origin writes it. */
   spelling: z.string(),
   /**
    * The origin's order of all versions with the same precedence as this one, at the time of the fetch. Clients install
    * the first of them, so lists need this order when the origin is unavailable. Missing if there was no tie.
    */
-  tieOrder: z.array(moduleVersion).optional(),
+  tieOrder: z.array(moduleVersionSchema).optional(),
   state: moduleStateSchema,
   /** Earlier states of a branch, the newest first: clients may still request them. */
   earlier: z.array(moduleStateSchema),
@@ -47,11 +47,14 @@ export const ModuleRecord = z.object({
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
 /** Every state that clients may still request, the newest first. */
-export function statesOf(record: ModuleRecord | undefined): readonly ModuleState[] {
+export function listModuleArchiveStates(record: ModuleRecord | undefined): readonly ModuleArchiveState[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }
 
-export function moduleItem(name: string, { state: { digest, size, cachedAt }, earlier }: ModuleRecord): CachedItem {
+export function toCachedModuleItem(
+  name: string,
+  { state: { digest, size, cachedAt }, earlier }: ModuleRecord,
+): CachedItem {
   const item = { name, kind: 'module', digest, size, cachedAt: Date.parse(cachedAt) } as const
   return earlier.length === 0 ? item : { ...item, earlier: earlier.map((state) => state.digest) }
 }

@@ -1,53 +1,53 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import { escapeSubfolder } from '../../../terraform/protocol/module-source.ts'
+import { escapeSubdirectory } from '../../../terraform/protocol/module-source.ts'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { ModuleTree } from '../../upstream/module-upstream.ts'
-import { purgedMeanwhile } from '../upstreams.ts'
-import type { CachedModules } from './cached-modules.ts'
-import type { Judge } from './module-change.ts'
-import { assertUnchanged } from './module-change.ts'
-import type { FleetModules } from './module-fleet.ts'
-import type { ModuleRecord, ModuleState } from './module-record.ts'
+import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
+import { purgedDuringFetchError } from '../upstreams.ts'
+import type { ModuleStore } from './cached-modules.ts'
+import type { ModuleContentCheck } from './module-change.ts'
+import { assertModuleUnchanged } from './module-change.ts'
+import type { FleetModuleSync } from './module-fleet.ts'
+import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
 
 const MAX_EARLIER_STATES = 5
 /** By how much `withEscapedCopy` may multiply the files of a module. */
 const MAX_COPIES = 5
 
 export interface ModuleRecorderParts {
-  readonly moduleStore: CachedModules
-  readonly holds: BlobHolds
+  readonly moduleStore: ModuleStore
+  readonly holds: BlobHoldTracker
   readonly blobs: BlobStore
-  readonly fleet: FleetModules
+  readonly fleet: FleetModuleSync
   readonly now: () => number
   readonly log: Log
 }
 
 /** The files of a module version, and what its record says about them. */
-export interface ModuleFiles extends Pick<ModuleState, 'source' | 'subfolder'> {
-  readonly open: () => Promise<ModuleTree>
+export interface ModuleFilesToPack extends Pick<ModuleArchiveState, 'source' | 'subfolder'> {
+  readonly open: () => Promise<ModuleFileTree>
 }
 
 /** An archive whose blob is held. The caller disposes of it after `record`. */
-export interface PackedArchive extends AsyncDisposable {
-  readonly state: ModuleState
+export interface PackedModuleArchive extends AsyncDisposable {
+  readonly state: ModuleArchiveState
   /** @throws MirrorError `ITEM_PURGED` if the version was forgotten or unpublished since its files were opened */
   assertWanted(): void
 }
 
 /** What a new record is made from. */
-export interface RecordedChange {
+export interface ModuleRecordUpdate {
   readonly spelling: string
   /** By default, that of `before`. */
   readonly tieOrder?: ModuleRecord['tieOrder']
   /** The record at the time when the archive was checked. */
   readonly before: ModuleRecord | undefined
   /** States that clients may still request, the newest first. */
-  readonly earlier: readonly ModuleState[]
+  readonly earlier: readonly ModuleArchiveState[]
 }
 
 /** Stores modules: one archive with all files, then the record. */
@@ -64,9 +64,9 @@ export class ModuleRecorder {
    */
   async pack(
     id: ModuleId,
-    { open, source, subfolder }: ModuleFiles,
-    { checkContent, signal }: { checkContent: Judge; signal: AbortSignal },
-  ): Promise<PackedArchive> {
+    { open, source, subfolder }: ModuleFilesToPack,
+    { checkContent, signal }: { checkContent: ModuleContentCheck; signal: AbortSignal },
+  ): Promise<PackedModuleArchive> {
     const { moduleStore, blobs, holds, now, log } = this.#parts
     const epoch = moduleStore.epochOf(id)
     // Before the tree is opened: if the disk is full, nothing is downloaded for it.
@@ -96,7 +96,7 @@ export class ModuleRecorder {
       cachedAt: new Date(now()).toISOString(),
     }
     const assertWanted = (): void => {
-      if (!epoch.isCurrent) throw purgedMeanwhile(formatModuleName(id))
+      if (!epoch.isCurrent) throw purgedDuringFetchError(formatModuleName(id))
     }
     return Object.assign(held.move(), { state, assertWanted })
   }
@@ -107,8 +107,8 @@ export class ModuleRecorder {
    */
   async record(
     id: ModuleId,
-    { state, assertWanted }: Pick<PackedArchive, 'state' | 'assertWanted'>,
-    { spelling, before, earlier, tieOrder = before?.tieOrder }: RecordedChange,
+    { state, assertWanted }: Pick<PackedModuleArchive, 'state' | 'assertWanted'>,
+    { spelling, before, earlier, tieOrder = before?.tieOrder }: ModuleRecordUpdate,
   ): Promise<ModuleRecord> {
     const { moduleStore, fleet } = this.#parts
     const record: ModuleRecord = {
@@ -127,7 +127,7 @@ export class ModuleRecorder {
     const { existing } = version
     if (existing !== undefined && existing.state.digest !== before?.state.digest) {
       if (version.items.length > 0) return existing
-      assertUnchanged(id, existing.state, state)
+      assertModuleUnchanged(id, existing.state, state)
     }
     await version.save(record)
     return record
@@ -135,7 +135,7 @@ export class ModuleRecorder {
 }
 
 /** The first copy wins, so it must be one that clients can use: the registry may still correct its location. */
-function assertDirectory(id: ModuleId, { files }: ModuleTree, subfolder: string): void {
+function assertDirectory(id: ModuleId, { files }: ModuleFileTree, subfolder: string): void {
   const paths = [...files.keys()]
   if (subfolder === '' || paths.some((path) => path.startsWith(`${subfolder}/`))) return
   const reason = `its location names the directory ${JSON.stringify(subfolder)}, which is not in it`
@@ -147,9 +147,9 @@ function assertDirectory(id: ModuleId, { files }: ModuleTree, subfolder: string)
  * Parent directories with such names are copied whole, so that relative paths keep working. The result is sorted. The
  * function is idempotent, because an import packs the files again.
  */
-function withEscapedCopy(files: ModuleTree['files'], subfolder: string): ModuleTree['files'] {
+function withEscapedCopy(files: ModuleFileTree['files'], subfolder: string): ModuleFileTree['files'] {
   const names = subfolder.split('/')
-  const escaped = names.map(escapeSubfolder)
+  const escaped = names.map(escapeSubdirectory)
   let all = [...files]
   for (const [depth, name] of names.entries()) {
     if (name === escaped[depth]) continue

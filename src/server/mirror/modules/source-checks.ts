@@ -3,38 +3,38 @@ import { Revalidator } from '../../../base/concurrency/revalidator.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { ClientWork } from '../client-work.ts'
-import type { Freshness } from '../freshness.ts'
-import { refreshFor } from '../patience.ts'
-import type { Sources } from '../upstreams.ts'
-import type { FetchRequest, ModuleFetches } from './module-fetch.ts'
-import type { ModuleRecord, ModuleState } from './module-record.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { ClientFetchTracker } from '../client-work.ts'
+import type { FreshnessSettings } from '../freshness.ts'
+import { createRefreshRequest } from '../patience.ts'
+import type { UpstreamAvailability } from '../upstreams.ts'
+import type { ModuleFetcher, ModuleFetchRequest } from './module-fetch.ts'
+import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
 
-export interface SourceChecksParts {
-  readonly fetches: ModuleFetches
-  readonly sources: Sources
+export interface ModuleRefCheckerParts {
+  readonly fetches: ModuleFetcher
+  readonly sources: UpstreamAvailability
   /** Branches and tags are cached for as long as version lists. */
-  readonly freshness: Reloadable<Freshness>
+  readonly freshness: Reloadable<FreshnessSettings>
   /** Counts the fetches and checks that clients wait for. */
-  readonly clientWork?: ClientWork
+  readonly clientWork?: ClientFetchTracker
   readonly now: () => number
   readonly log: Log
 }
 
 /** Checks from time to time whether the repositories of cached modules have moved a branch or a tag. */
-export class SourceChecks {
-  readonly #parts: SourceChecksParts
+export class ModuleRefChecker {
+  readonly #parts: ModuleRefCheckerParts
   readonly #revalidator: Revalidator<ModuleRecord>
   readonly #confirmedAt = new LRUCache<string, number>({ max: 5_000 })
 
-  constructor(parts: SourceChecksParts) {
+  constructor(parts: ModuleRefCheckerParts) {
     this.#parts = parts
     this.#revalidator = new Revalidator(parts)
   }
 
   /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
-  async current(id: ModuleId, cached: ModuleRecord, call: Call): Promise<CacheResult<ModuleState>> {
+  async current(id: ModuleId, cached: ModuleRecord, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
     const { freshness, sources } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state
@@ -43,7 +43,7 @@ export class SourceChecks {
     const name = formatModuleName(id)
     const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
-    const check = refreshFor(call, { name, hostname }, (abandoned) =>
+    const check = createRefreshRequest(call, { name, hostname }, (abandoned) =>
       this.#check(id, cached, { hops: call.hops, abandoned }),
     )
     const checking = this.#revalidator.get(name, known, freshness(), check)
@@ -71,7 +71,7 @@ export class SourceChecks {
     await this.#revalidator.idle()
   }
 
-  async #check(id: ModuleId, cached: ModuleRecord, request: FetchRequest): Promise<ModuleRecord> {
+  async #check(id: ModuleId, cached: ModuleRecord, request: ModuleFetchRequest): Promise<ModuleRecord> {
     const { fetches, log } = this.#parts
     const name = formatModuleName(id)
     try {

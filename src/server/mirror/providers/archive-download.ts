@@ -1,19 +1,19 @@
-import { Budget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type { MirrorObserver } from '../../cache/observer.ts'
+import type { FetchObserver } from '../../cache/observer.ts'
 import type { BlobStore, IncomingBlob } from '../../store/blob-store.ts'
 import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
-import type { ArchiveProgress } from './archive-progress.ts'
+import type { ArchiveDownloadProgress } from './archive-progress.ts'
 import type { ReleasePackage } from './release-record.ts'
 
 /**
  * When clients get the bytes of an archive that is being downloaded. `verified`: after all of it was verified.
  * `progressive`: while they arrive, except for the end of the archive.
  */
-export type Delivery = 'verified' | 'progressive'
+export type ArchiveDeliveryMode = 'verified' | 'progressive'
 
-export interface ArchiveDownload {
+export interface ArchiveDownloadRequest {
   /** The name of the package, for messages. */
   readonly name: string
   /** The published metadata that the archive must match. */
@@ -21,7 +21,7 @@ export interface ArchiveDownload {
   /** Where the bytes come from. @throws MirrorError `UPSTREAM_*` */
   readonly open: () => Promise<ArchiveStream>
   /** Shows how far the download is, and the bytes themselves if clients may already have them. */
-  readonly progress: ArchiveProgress
+  readonly progress: ArchiveDownloadProgress
   /** Ends the download with its reason. */
   readonly signal: AbortSignal
   /** Called once before the first byte is written, with the size if it is known. */
@@ -29,24 +29,27 @@ export interface ArchiveDownload {
 }
 
 /** Returns why the zip at `path` must not be unpacked, or undefined if it is safe. Throws file system errors. */
-export type FindUnsafety = (path: string) => Promise<string | undefined>
+export type UnsafeEntryFinder = (path: string) => Promise<string | undefined>
 
-export interface DownloadParts {
+export interface ArchiveDownloadParts {
   readonly blobs: BlobStore
-  readonly delivery: Delivery
-  readonly findUnsafeEntry: FindUnsafety
-  readonly observer: MirrorObserver
+  readonly delivery: ArchiveDeliveryMode
+  readonly findUnsafeEntry: UnsafeEntryFinder
+  readonly observer: FetchObserver
 }
 
 /** Each download has an open file and up to 512 KB of buffers, and outlives its clients. */
-const downloads = new Budget({ name: 'provider downloads (256 at a time)', total: 256, maxWaitMs: 10 * 60_000 })
+const downloads = new ResourceBudget({ name: 'provider downloads (256 at a time)', total: 256, maxWaitMs: 10 * 60_000 })
 
 /**
  * Makes sure that an archive is stored and verified; returns its size. If its bytes are already stored, nothing is
  * downloaded, but they must be safe by the rules for this package too. The caller holds the blob.
  * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`, `OVERLOADED`
  */
-export async function downloadAndVerify(request: ArchiveDownload, parts: DownloadParts): Promise<number> {
+export async function downloadAndVerifyArchive(
+  request: ArchiveDownloadRequest,
+  parts: ArchiveDownloadParts,
+): Promise<number> {
   const { name, published } = request
   await using stored = await parts.blobs.open(published.digest)
   const size = stored?.size ?? (await download(request, parts))
@@ -54,7 +57,7 @@ export async function downloadAndVerify(request: ArchiveDownload, parts: Downloa
   return size
 }
 
-async function download(request: ArchiveDownload, parts: DownloadParts): Promise<number> {
+async function download(request: ArchiveDownloadRequest, parts: ArchiveDownloadParts): Promise<number> {
   const { name, published, progress } = request
   const { observer, blobs } = parts
   using _download = await downloads.acquire(1, request.signal)
@@ -97,7 +100,7 @@ async function download(request: ArchiveDownload, parts: DownloadParts): Promise
 /**
  * An unsigned zip is known to be safe only from its central directory, at the end, so no part may be served earlier.
  */
-function canStreamEarly({ authentication }: ReleasePackage, { delivery }: DownloadParts): boolean {
+function canStreamEarly({ authentication }: ReleasePackage, { delivery }: ArchiveDownloadParts): boolean {
   return delivery === 'progressive' && authentication.rule === 'signed-checksums'
 }
 
@@ -120,11 +123,11 @@ function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePac
 async function assertSafe(
   name: string,
   { authentication, archiveUrl, digest, filename }: ReleasePackage,
-  { blobs, findUnsafeEntry }: DownloadParts,
+  { blobs, findUnsafeEntry }: ArchiveDownloadParts,
 ): Promise<void> {
   if (authentication.rule === 'signed-checksums') return
   await using file = await blobs.localFile(digest)
-  if (file === undefined) throw vanished(name)
+  if (file === undefined) throw archiveVanishedError(name)
   const reason = await findUnsafeEntry(file.path).catch((error: unknown) => {
     throw new MirrorError('STORAGE_FAILED', `${name} cannot be read from the store`, { operation: 'read' }, error)
   })
@@ -135,7 +138,7 @@ async function assertSafe(
 }
 
 /** The error for an archive that disappeared right after it was stored. */
-export function vanished(name: string): MirrorError<'STORAGE_FAILED'> {
+export function archiveVanishedError(name: string): MirrorError<'STORAGE_FAILED'> {
   return new MirrorError('STORAGE_FAILED', `${name} vanished from the store after it was written`, {
     operation: 'open',
   })

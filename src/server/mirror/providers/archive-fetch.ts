@@ -1,47 +1,47 @@
-import { isMirrorError, isRefusal, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramAt } from '../../../terraform/protocol/programs.ts'
+import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, formatReleaseName, type PackageId } from '../../cache/item-name.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
-import type { Call } from '../call.ts'
-import { ownCall } from '../call.ts'
-import { waitForOrigin } from '../patience.ts'
-import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
-import { type ArchiveDownload, type DownloadParts, downloadAndVerify } from './archive-download.ts'
-import type { ArchiveProgress } from './archive-progress.ts'
-import type { ArchiveRefusals } from './archive-refusals.ts'
-import type { CachedProviders } from './cached-providers.ts'
-import type { PackageHashes } from './package-hashes.ts'
-import type { FleetArchives } from './provider-fleet.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
+import type { RequestContext } from '../call.ts'
+import { createInternalContext } from '../call.ts'
+import { retryWhileOriginBusy } from '../patience.ts'
+import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
+import { type ArchiveDownloadParts, type ArchiveDownloadRequest, downloadAndVerifyArchive } from './archive-download.ts'
+import type { ArchiveDownloadProgress } from './archive-progress.ts'
+import type { RejectedArchiveCache } from './archive-refusals.ts'
+import type { ProviderStore } from './cached-providers.ts'
+import type { PackageHashCache } from './package-hashes.ts'
+import type { FleetArchiveSync } from './provider-fleet.ts'
 import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
-import type { Releases } from './releases.ts'
+import type { ReleaseCache } from './releases.ts'
 
 /** Clients that have an archive's URL wait for it without a timeout, but no one should wait for hours. */
 const MAX_RATE_LIMIT_WAIT_MS = 180_000
 
-export interface ArchiveFetchParts extends DownloadParts {
-  readonly providerStore: CachedProviders
-  readonly holds: BlobHolds
-  readonly releases: Releases
-  readonly hashes: PackageHashes
-  readonly sources: Sources
-  readonly upstreamFor: UpstreamFor
-  readonly fleet: FleetArchives
+export interface ArchiveFetchParts extends ArchiveDownloadParts {
+  readonly providerStore: ProviderStore
+  readonly holds: BlobHoldTracker
+  readonly releases: ReleaseCache
+  readonly hashes: PackageHashCache
+  readonly sources: UpstreamAvailability
+  readonly upstreamFor: ProviderUpstreamLookup
+  readonly fleet: FleetArchiveSync
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
 }
 
-export interface ArchiveFetch {
+export interface ArchiveFetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
-  readonly progress: ArchiveProgress
+  readonly progress: ArchiveDownloadProgress
   /** Fires when no one wants the archive any more, or the mirror stops. */
   readonly signal: AbortSignal
-  readonly rejections: ArchiveRefusals
+  readonly rejections: RejectedArchiveCache
 }
 
 /**
@@ -52,11 +52,11 @@ export interface ArchiveFetch {
  */
 export async function fetchArchive(
   id: PackageId,
-  fetch: ArchiveFetch,
+  fetch: ArchiveFetchRequest,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord> {
   const { sources, releases, holds, fleet, log } = parts
-  if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
+  if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageName(id))
   await fleet.prepare(id, fetch.signal)
   const published = await resolvePackage(id, fetch, parts)
   fetch.rejections.assertNotRejected(id, published.digest)
@@ -87,43 +87,47 @@ export async function fetchArchive(
 export async function storeArchive(
   id: PackageId,
   published: ReleasePackage,
-  source: Pick<ArchiveDownload, 'open' | 'progress' | 'signal'>,
+  source: Pick<ArchiveDownloadRequest, 'open' | 'progress' | 'signal'>,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord | undefined> {
   const { holds, fleet, hashes } = parts
   const name = formatPackageName(id)
   await using _hold = await holds.hold(published.digest, 'recording')
   using replication = await fleet.replicate(id, published.digest, source)
-  const size = await downloadAndVerify({ ...source, name, published, onOpen: replication.uploadEarly }, parts)
+  const size = await downloadAndVerifyArchive({ ...source, name, published, onOpen: replication.uploadEarly }, parts)
   await replication.freeze()
   const record = await recordArchive(id, { published, size }, parts)
   if (record === undefined) return undefined
-  if (!findProgramAt(id.address.hostname)) hashes.ensure(published.digest, published.statedHashes, name)
+  if (!findProgramByHost(id.address.hostname)) hashes.ensure(published.digest, published.statedHashes, name)
   replication.publishInBackground()
   return record
 }
 
-async function resolvePackage(id: PackageId, fetch: ArchiveFetch, parts: ArchiveFetchParts): Promise<ReleasePackage> {
+async function resolvePackage(
+  id: PackageId,
+  fetch: ArchiveFetchRequest,
+  parts: ArchiveFetchParts,
+): Promise<ReleasePackage> {
   const isAnnounced = (await parts.providerStore.find(id)).release !== undefined
   const waitLimits = { rateLimitMs: isAnnounced ? MAX_RATE_LIMIT_WAIT_MS : 0, slowMs: 0, signal: fetch.signal }
-  return (await waitForOrigin(() => parts.releases.getPackage(id, createMetadataContext(fetch)), waitLimits)).value
-    .published
+  return (await retryWhileOriginBusy(() => parts.releases.getPackage(id, createMetadataContext(fetch)), waitLimits))
+    .value.published
 }
 
-function createMetadataContext({ hops, signal }: ArchiveFetch): Call {
-  return { ...ownCall(), hops, cancelSignal: signal }
+function createMetadataContext({ hops, signal }: ArchiveFetchRequest): RequestContext {
+  return { ...createInternalContext(), hops, cancelSignal: signal }
 }
 
 /** Returns an error instead of throwing it if a second attempt may help. */
 async function tryDownload(
   id: PackageId,
   published: ReleasePackage,
-  { hops, progress, signal, rejections, previous }: ArchiveFetch & { previous?: { error?: unknown } },
+  { hops, progress, signal, rejections, previous }: ArchiveFetchRequest & { previous?: { error?: unknown } },
   parts: ArchiveFetchParts,
 ): Promise<{ record?: ArchiveRecord | undefined; error?: unknown }> {
   const upstream = parts.upstreamFor(id.address.hostname)
   const open = () =>
-    upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCached(formatPackageName(id)))
+    upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageName(id)))
   try {
     return { record: await storeArchive(id, published, { open, progress, signal }, parts) }
   } catch (error) {
@@ -132,7 +136,7 @@ async function tryDownload(
     if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
       error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseName(id)} --accept"`
     if (isMirrorError(error) && isFinal(error, previous?.error)) rejections.add(id, published.digest, error)
-    if (isRefusal(error)) parts.observer.verificationEnded(error.code)
+    if (isVerificationError(error)) parts.observer.verificationEnded(error.code)
     throw error
   }
 }

@@ -9,7 +9,7 @@ const WAKE_BYTES = 256 * 1024
 const WAKE_MS = 20
 
 /** The bytes of one attempt to download an archive. */
-export interface ArrivingBytes {
+export interface DownloadAttemptInfo {
   readonly incoming: IncomingBlob
   /** The name of the package, for messages. */
   readonly name: string
@@ -21,7 +21,7 @@ export interface ArrivingBytes {
 }
 
 /** How far a download is. In bytes; `size` is undefined if the origin does not say. */
-export interface Arrived {
+export interface DownloadByteCount {
   bytes: number
   readonly size: number | undefined
 }
@@ -32,9 +32,9 @@ export interface Arrived {
  * The download calls `begin`, `grow` and `abandon` while it runs, and `release` or `fail` when it ends. Readers call
  * `follow`.
  */
-export class ArchiveProgress {
+export class ArchiveDownloadProgress {
   /** Set by the download, even if no byte may be served yet. */
-  arrived: Arrived = { bytes: 0, size: undefined }
+  arrived: DownloadByteCount = { bytes: 0, size: undefined }
   /** When the last caller requested the archive, as `performance.now()`. */
   requestedAt = performance.now()
   /** The download calls these with the archive's minimum size, before it reserves that space. */
@@ -46,7 +46,7 @@ export class ArchiveProgress {
   #timer: NodeJS.Timeout | undefined
 
   /** From now on these bytes may be read. Readers of an earlier attempt fail. */
-  begin(bytes: ArrivingBytes): void {
+  begin(bytes: DownloadAttemptInfo): void {
     this.#attempt?.abandon('the origin restarted the download')
     this.#attempt = new Attempt(bytes, this.#changes)
     this.#wake()
@@ -84,11 +84,11 @@ export class ArchiveProgress {
    * Waits for bytes that may be served. The caller disposes of the reader. Returns undefined if the download ends
    * first, in which case its result applies. With `sized`, the length must be known from the start.
    */
-  async follow({ sized }: { sized: boolean }): Promise<ArrivingArchive | undefined> {
+  async follow({ sized }: { sized: boolean }): Promise<InProgressArchiveReader | undefined> {
     while (!this.#ended) {
       const attempt = this.#attempt
       if (attempt !== undefined && attempt.ready > 0 && !(sized && attempt.size === undefined)) {
-        return new ArrivingArchive(attempt)
+        return new InProgressArchiveReader(attempt)
       }
       await this.#changes.next
     }
@@ -104,7 +104,7 @@ export class ArchiveProgress {
 }
 
 /** An archive that is read while it is being downloaded. Its end can be read only after all bytes were verified. */
-export class ArrivingArchive implements BlobReader {
+export class InProgressArchiveReader implements BlobReader {
   /** In bytes; undefined if the origin did not say. */
   readonly size: number | undefined
   readonly clients: BlobReader['clients']
@@ -164,12 +164,12 @@ class Attempt {
   /** How many bytes from the start may be served. */
   ready = 0
   isComplete = false
-  readonly #bytes: ArrivingBytes
+  readonly #bytes: DownloadAttemptInfo
   #failure: { readonly error: unknown } | undefined
   /** The download itself, until it ends, and all readers. */
   #users = 1
 
-  constructor(bytes: ArrivingBytes, changes: ChangeNotifier) {
+  constructor(bytes: DownloadAttemptInfo, changes: ChangeNotifier) {
     this.#bytes = bytes
     this.size = bytes.size
     this.changes = changes

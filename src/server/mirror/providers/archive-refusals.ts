@@ -1,12 +1,12 @@
 import { LRUCache } from 'lru-cache'
 import type { MirrorError } from '../../../base/errors.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 
 /** The provider, or the one version of it, whose rejections are forgotten. */
-export type RefusalScope = Pick<ReleaseId, 'address'> & Partial<Pick<ReleaseId, 'version'>>
+export type ArchiveRejectionScope = Pick<ReleaseId, 'address'> & Partial<Pick<ReleaseId, 'version'>>
 
 /** How long a rejected archive is not downloaded again. */
 const REJECTION_TTL_MS = 5 * 60_000
@@ -15,7 +15,7 @@ const REJECTION_TTL_MS = 5 * 60_000
  * Archives that were rejected because their origin keeps sending the same wrong bytes. Without this cache, each client
  * retry could cost a download of hundreds of megabytes.
  */
-export class ArchiveRefusals {
+export class RejectedArchiveCache {
   readonly #now: () => number
   readonly #rejections = new LRUCache<string, { at: number; published: Sha256; error: MirrorError }>({ max: 1_000 })
 
@@ -32,12 +32,12 @@ export class ArchiveRefusals {
   /** @throws MirrorError the cached reason, if the archive was rejected recently */
   assertNotRejected(id: PackageId, published: Sha256): void {
     const rejection = this.#rejections.get(formatPackageName(id))
-    if (rejection?.published === published && isYoung(this.#now() - rejection.at, REJECTION_TTL_MS))
+    if (rejection?.published === published && isFresh(this.#now() - rejection.at, REJECTION_TTL_MS))
       throw rejection.error
   }
 
   /** Forgets the rejected archives of a version; without a version, those of the whole provider. */
-  forget({ address, version }: RefusalScope): void {
+  forget({ address, version }: ArchiveRejectionScope): void {
     const scope = version === undefined ? formatProviderAddress(address) : formatReleaseName({ address, version })
     const prefix = `${scope} `
     for (const name of [...this.#rejections.keys()]) if (name.startsWith(prefix)) this.#rejections.delete(name)

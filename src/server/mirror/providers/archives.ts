@@ -1,19 +1,19 @@
 import { LRUCache } from 'lru-cache'
-import { type Flight, SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import { isIntact, type OpenBlob } from '../../store/blob-store.ts'
+import { isBlobIntact, type OpenBlob } from '../../store/blob-store.ts'
 import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
-import type { CacheOutcome, CacheResult, Call } from '../call.ts'
-import type { ClientWork } from '../client-work.ts'
-import { notCached } from '../upstreams.ts'
-import { vanished } from './archive-download.ts'
+import type { CacheOutcome, CacheResult, RequestContext } from '../call.ts'
+import type { ClientFetchTracker } from '../client-work.ts'
+import { notCachedError } from '../upstreams.ts'
+import { archiveVanishedError } from './archive-download.ts'
 import { type ArchiveFetchParts, fetchArchive, storeArchive } from './archive-fetch.ts'
-import { ArchiveProgress, type Arrived, type ArrivingArchive } from './archive-progress.ts'
-import { ArchiveRefusals, type RefusalScope } from './archive-refusals.ts'
+import { ArchiveDownloadProgress, type DownloadByteCount, type InProgressArchiveReader } from './archive-progress.ts'
+import { type ArchiveRejectionScope, RejectedArchiveCache } from './archive-refusals.ts'
 import type { ArchiveRecord } from './release-record.ts'
 
 /** How often the progress of a download is reported. */
@@ -23,39 +23,39 @@ const PROGRESS_MS = 250
 const MAX_OPEN_ATTEMPTS = 3
 
 /** What is known of an archive without opening it. */
-export interface ArchiveFacts {
+export interface ProviderArchiveInfo {
   readonly digest: string
   /** In bytes; undefined while it is not cached. */
   readonly size: number | undefined
 }
 
-export interface ArchiveRequest {
-  readonly call: Call
+export interface GetArchiveOptions {
+  readonly call: RequestContext
   /** Called several times a second while it is downloaded. */
-  readonly onProgress?: (arrived: Arrived) => void
+  readonly onProgress?: (arrived: DownloadByteCount) => void
   /** Called with the archive's minimum size, early enough to cancel before anything is evicted for it. */
   readonly onSize?: (bytes: number) => void
   /** In a fleet, also waits until the bucket has it. */
   readonly publish?: boolean
 }
 
-export interface ArchivesParts extends ArchiveFetchParts {
+export interface ArchiveCacheParts extends ArchiveFetchParts {
   /** Counts the downloads that clients wait for. */
-  readonly clientWork?: ClientWork
+  readonly clientWork?: ClientFetchTracker
 }
 
 /** The archives of packages: from the cache, or fetched once for all callers and verified before use. */
-export class Archives {
-  readonly #parts: ArchivesParts
-  readonly #flights: SingleFlight<ArchiveRecord, ArchiveProgress>
-  readonly #rejections: ArchiveRefusals
+export class ArchiveCache {
+  readonly #parts: ArchiveCacheParts
+  readonly #flights: SingleFlight<ArchiveRecord, ArchiveDownloadProgress>
+  readonly #rejections: RejectedArchiveCache
   readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
 
-  constructor(parts: ArchivesParts) {
+  constructor(parts: ArchiveCacheParts) {
     this.#parts = parts
     const { clientWork, now } = parts
-    this.#rejections = new ArchiveRefusals(now)
-    this.#flights = new SingleFlight({ createProgress: () => new ArchiveProgress(), clientWork })
+    this.#rejections = new RejectedArchiveCache(now)
+    this.#flights = new SingleFlight({ createProgress: () => new ArchiveDownloadProgress(), clientWork })
   }
 
   /**
@@ -64,7 +64,7 @@ export class Archives {
    * the same error for some minutes, without another download.
    * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
    */
-  async open(id: PackageId, call: Call): Promise<CacheResult<OpenBlob>> {
+  async open(id: PackageId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
     return await this.#retryIfEvicted(
       id,
       async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)),
@@ -78,10 +78,10 @@ export class Archives {
    */
   async follow(
     id: PackageId,
-    call: Call,
+    call: RequestContext,
     options: { sized: boolean },
-  ): Promise<CacheResult<OpenBlob | ArrivingArchive>> {
-    return await this.#retryIfEvicted<OpenBlob | ArrivingArchive>(id, async () => {
+  ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
+    return await this.#retryIfEvicted<OpenBlob | InProgressArchiveReader>(id, async () => {
       const cached = await this.#openCached(id)
       if (cached !== undefined) return cached
       const flight = this.#fetch(id, call)
@@ -94,7 +94,7 @@ export class Archives {
    * Returns an archive's digest and size without opening it. On a miss, starts the download in the background.
    * @throws the same errors as `open`
    */
-  async describe(id: PackageId, call: Call): Promise<CacheResult<ArchiveFacts>> {
+  async describe(id: PackageId, call: RequestContext): Promise<CacheResult<ProviderArchiveInfo>> {
     const cached = await this.find(id)
     if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
     const digest = await this.getDigest(id, call)
@@ -107,7 +107,7 @@ export class Archives {
    */
   async get(
     id: PackageId,
-    { call, onProgress, onSize, publish = false }: ArchiveRequest,
+    { call, onProgress, onSize, publish = false }: GetArchiveOptions,
   ): Promise<CacheResult<ArchiveRecord>> {
     const cached = await (publish ? this.findShared(id, call) : this.find(id))
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
@@ -115,7 +115,7 @@ export class Archives {
     if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
     const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
     try {
-      const value = await untilAborted(flight.done, call.cancelSignal)
+      const value = await awaitUnlessAborted(flight.done, call.cancelSignal)
       if (publish) await this.#publish(id, call)
       return { value, outcome: toCacheOutcome(flight) }
     } finally {
@@ -131,11 +131,11 @@ export class Archives {
    */
   async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<CacheResult<ArchiveRecord>> {
     const cached = await this.findShared(id)
-    if (cached !== undefined && (await isIntact(this.#parts.blobs, cached.digest)))
+    if (cached !== undefined && (await isBlobIntact(this.#parts.blobs, cached.digest)))
       return { value: cached, outcome: 'hit' }
     const { release } = await this.#parts.providerStore.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
-    const source = { open, progress: new ArchiveProgress(), signal: this.#parts.shutdown }
+    const source = { open, progress: new ArchiveDownloadProgress(), signal: this.#parts.shutdown }
     const record = published && (await storeArchive(id, published, source, this.#parts))
     const name = formatPackageName(id)
     if (record === undefined) {
@@ -155,7 +155,7 @@ export class Archives {
   }
 
   /** Like `find`, but first publishes the archive to a fleet's bucket, or removes it if the fleet has purged it. */
-  async findShared(id: PackageId, call?: Call): Promise<ArchiveRecord | undefined> {
+  async findShared(id: PackageId, call?: RequestContext): Promise<ArchiveRecord | undefined> {
     await this.#publish(id, call)
     return await this.find(id)
   }
@@ -164,12 +164,12 @@ export class Archives {
    * The digest that an archive must have, as published. Starts no download.
    * @throws MirrorError `NOT_CACHED` if sealed; any error from `ReleaseCache.getPackage`
    */
-  async getDigest(id: PackageId, call: Call): Promise<Sha256> {
+  async getDigest(id: PackageId, call: RequestContext): Promise<Sha256> {
     const { sources, releases } = this.#parts
     const isSealed = sources.isSealed(id.address.hostname)
-    if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
+    if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageName(id))
     const { published } = (await releases.getPackage(id, call)).value
-    if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCached(formatPackageName(id))
+    if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCachedError(formatPackageName(id))
     return published.digest
   }
 
@@ -179,7 +179,7 @@ export class Archives {
   }
 
   /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
-  clearRejections(scope: RefusalScope): void {
+  clearRejections(scope: ArchiveRejectionScope): void {
     this.#rejections.forget(scope)
   }
 
@@ -189,8 +189,8 @@ export class Archives {
   }
 
   /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
-  async #publish(id: PackageId, call?: Call): Promise<void> {
-    await untilAborted(this.#parts.fleet.publish(id), call?.cancelSignal)
+  async #publish(id: PackageId, call?: RequestContext): Promise<void> {
+    await awaitUnlessAborted(this.#parts.fleet.publish(id), call?.cancelSignal)
   }
 
   async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
@@ -205,16 +205,18 @@ export class Archives {
   }
 
   /** Undefined if the archive was evicted or removed right after the download. */
-  async #openFetched(flight: Flight<ArchiveRecord, ArchiveProgress>): Promise<CacheResult<OpenBlob> | undefined> {
+  async #openFetched(
+    flight: InFlightWork<ArchiveRecord, ArchiveDownloadProgress>,
+  ): Promise<CacheResult<OpenBlob> | undefined> {
     const { digest } = await flight.done
     const blob = await this.#parts.blobs.open(digest)
     return blob && { value: blob, outcome: toCacheOutcome(flight) }
   }
 
   /** Starts the one download of an archive, or joins it. */
-  #fetch(id: PackageId, { hops, cancelSignal }: Call): Flight<ArchiveRecord, ArchiveProgress> {
+  #fetch(id: PackageId, { hops, cancelSignal }: RequestContext): InFlightWork<ArchiveRecord, ArchiveDownloadProgress> {
     const name = formatPackageName(id)
-    const work = async (progress: ArchiveProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
+    const work = async (progress: ArchiveDownloadProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
       try {
         const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
         const record = await fetchArchive(id, { hops, progress, signal, rejections: this.#rejections }, this.#parts)
@@ -238,10 +240,10 @@ export class Archives {
       const result = await open()
       if (result !== undefined) return result
     }
-    throw vanished(formatPackageName(id))
+    throw archiveVanishedError(formatPackageName(id))
   }
 }
 
-function toCacheOutcome({ joined }: Flight<unknown, unknown>): CacheOutcome {
+function toCacheOutcome({ joined }: InFlightWork<unknown, unknown>): CacheOutcome {
   return joined ? 'coalesced' : 'miss'
 }

@@ -1,15 +1,20 @@
 import { LRUCache } from 'lru-cache'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { Epochs } from '../epochs.ts'
-import { LockedVersion } from './locked-version.ts'
-import { type CachedVersion, NOTHING_CACHED, ProviderRecords, trustKey } from './provider-records.ts'
-import type { TrustRecord } from './release-record.ts'
+import { CacheEpochTracker } from '../epochs.ts'
+import { LockedProviderVersion } from './locked-version.ts'
+import {
+  EMPTY_VERSION_RECORDS,
+  getTrustRecordKey,
+  ProviderRecordReader,
+  type ProviderVersionRecords,
+} from './provider-records.ts'
+import type { ProviderTrustRecord } from './release-record.ts'
 
 export const MAX_VERSIONS_IN_MEMORY = 500
 
@@ -17,29 +22,29 @@ export const MAX_VERSIONS_IN_MEMORY = 500
  * Stores the records of provider versions, with a bounded cache in memory. No other process writes to the data
  * directory, so the cache is never older than the disk.
  */
-export class CachedProviders {
+export class ProviderStore {
   /** By address. Every change of a record, of a version list or of a check with the origin ends the epoch. */
-  readonly epochs = new Epochs()
+  readonly epochs = new CacheEpochTracker()
   /** The records on disk, for bulk reads that should not displace the cache in memory. */
-  readonly records: ProviderRecords
+  readonly records: ProviderRecordReader
   /** Called when all records of a version were deleted, while it is still locked. */
   onForgotten: (id: ReleaseId) => void = () => undefined
   readonly #store: RecordStore
-  readonly #inventory: Inventory
-  readonly #locks = new SerialByKey()
-  readonly #versions = new LRUCache<string, Promise<CachedVersion>>({ max: MAX_VERSIONS_IN_MEMORY })
+  readonly #inventory: CacheInventory
+  readonly #locks = new KeyedMutex()
+  readonly #versions = new LRUCache<string, Promise<ProviderVersionRecords>>({ max: MAX_VERSIONS_IN_MEMORY })
   readonly #installable = new LRUCache<string, Promise<Set<Version>>>({ max: 5_000 })
-  readonly #trust = new LRUCache<string, Promise<TrustRecord | undefined>>({ max: 5_000 })
+  readonly #trust = new LRUCache<string, Promise<ProviderTrustRecord | undefined>>({ max: 5_000 })
 
   /** Reports changes of items to `inventory`. */
-  constructor(records: RecordStore, inventory: Inventory, log: Log) {
-    this.records = new ProviderRecords(records, log)
+  constructor(records: RecordStore, inventory: CacheInventory, log: Log) {
+    this.records = new ProviderRecordReader(records, log)
     this.#store = records
     this.#inventory = inventory
   }
 
   /** What is recorded of a version; every part of it may be missing. @throws MirrorError `STORAGE_FAILED` */
-  find(id: ReleaseId): Promise<CachedVersion> {
+  find(id: ReleaseId): Promise<ProviderVersionRecords> {
     return loadOnce(this.#versions, formatReleaseName(id), () => this.records.readVersion(id))
   }
 
@@ -47,7 +52,7 @@ export class CachedProviders {
    * Like `find`, but keeps no copy in memory: for code that reads many versions.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  read(id: ReleaseId): Promise<CachedVersion> {
+  read(id: ReleaseId): Promise<ProviderVersionRecords> {
     return this.#versions.peek(formatReleaseName(id)) ?? this.records.readVersion(id)
   }
 
@@ -57,27 +62,27 @@ export class CachedProviders {
   }
 
   /** Set once a release of this provider was signed. @throws MirrorError `STORAGE_FAILED` */
-  findTrust(address: ProviderAddress): Promise<TrustRecord | undefined> {
+  findTrust(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
     return loadOnce(this.#trust, formatProviderAddress(address), () => this.records.readTrust(address))
   }
 
   /** @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
-  async saveTrust(address: ProviderAddress, record: TrustRecord): Promise<void> {
-    await this.#store.put(trustKey(address), record)
+  async saveTrust(address: ProviderAddress, record: ProviderTrustRecord): Promise<void> {
+    await this.#store.put(getTrustRecordKey(address), record)
     this.#trust.set(formatProviderAddress(address), Promise.resolve(record))
   }
 
   /** From then on, unsigned releases of the provider may be accepted again. @throws MirrorError `STORAGE_FAILED` */
   async deleteTrust(address: ProviderAddress): Promise<void> {
-    await this.#store.delete(trustKey(address))
+    await this.#store.delete(getTrustRecordKey(address))
     this.#trust.delete(formatProviderAddress(address))
   }
 
   /** Waits for exclusive write access to a version. The caller disposes of the result. */
-  async lock(id: ReleaseId): Promise<LockedVersion> {
+  async lock(id: ReleaseId): Promise<LockedProviderVersion> {
     using lock = new DisposableStack()
     lock.use(await this.#locks.lock(formatReleaseName(id)))
-    return new LockedVersion(id, await this.find(id), {
+    return new LockedProviderVersion(id, await this.find(id), {
       lock: lock.move(),
       store: this.#store,
       records: this.records,
@@ -86,14 +91,14 @@ export class CachedProviders {
     })
   }
 
-  async #updateCaches(id: ReleaseId, cached: CachedVersion | undefined): Promise<void> {
+  async #updateCaches(id: ReleaseId, cached: ProviderVersionRecords | undefined): Promise<void> {
     const provider = formatProviderAddress(id.address)
     const installable = await this.#installable.peek(provider)?.catch(() => undefined)
     this.#versions.set(formatReleaseName(id), cached && Promise.resolve(cached))
     if (cached === undefined) this.#installable.delete(provider)
     else if (cached.archives.size > 0) installable?.add(id.version)
     else installable?.delete(id.version)
-    if (cached === NOTHING_CACHED) this.onForgotten(id)
+    if (cached === EMPTY_VERSION_RECORDS) this.onForgotten(id)
     this.epochs.end(provider)
   }
 

@@ -4,21 +4,21 @@ import type { JsonObject, JsonValue } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { isNamed } from '../../../terraform/protocol/provider-registry.ts'
+import { isNonBlankString } from '../../../terraform/protocol/provider-registry.ts'
 import type { SignedChecksums } from '../../../terraform/protocol/release-claim.ts'
-import { findFault, type KnownPackage } from '../../../terraform/verify/stated-packages.ts'
+import { findPackagesFieldProblem, type KnownArchiveHashes } from '../../../terraform/verify/stated-packages.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import { sha256 } from '../../store/digest.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { Signer, Sources } from '../upstreams.ts'
-import type { CachedProviders } from './cached-providers.ts'
-import type { PackageHashes } from './package-hashes.ts'
-import type { FleetReleases } from './provider-fleet.ts'
-import { type Checksums, checksumsOf, type Release } from './release-record.ts'
-import type { PublishedPackage, Releases } from './releases.ts'
+import { sha256Hex } from '../../store/digest.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { MirrorChecksumSigner, UpstreamAvailability } from '../upstreams.ts'
+import type { ProviderStore } from './cached-providers.ts'
+import type { PackageHashCache } from './package-hashes.ts'
+import type { FleetReleaseSync } from './provider-fleet.ts'
+import { type ChecksumFileDigests, getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
+import type { PackageWithRelease, ReleaseCache } from './releases.ts'
 
 /** The origin's download metadata for one package, all from the same release record. */
-export interface DownloadFacts {
+export interface PackageDownloadMetadata {
   /** The origin's response, without `signing_keys` and `packages`. */
   readonly document: JsonObject
   /** Unmodified. Undefined if the response has none. */
@@ -26,27 +26,27 @@ export interface DownloadFacts {
   /** Unmodified. Undefined if the response has none, or if it must not be passed on. */
   readonly packages: JsonValue | undefined
   /** `DownloadMetadataReader.readChecksums` reads both files. */
-  readonly checksums: Checksums
+  readonly checksums: ChecksumFileDigests
 }
 
-export interface DownloadDocumentsParts {
-  readonly providerStore: CachedProviders
-  readonly releases: Releases
-  readonly hashes: PackageHashes
-  readonly sources: Sources
-  readonly signer?: Signer | undefined
-  readonly fleet: FleetReleases
+export interface DownloadMetadataReaderParts {
+  readonly providerStore: ProviderStore
+  readonly releases: ReleaseCache
+  readonly hashes: PackageHashCache
+  readonly sources: UpstreamAvailability
+  readonly signer?: MirrorChecksumSigner | undefined
+  readonly fleet: FleetReleaseSync
   readonly log: Log
 }
 
 /** Provides the origin's download metadata, SHA256SUMS and signatures, for clients that verify a release. */
-export class DownloadDocuments {
-  readonly #parts: DownloadDocumentsParts
+export class DownloadMetadataReader {
+  readonly #parts: DownloadMetadataReaderParts
   /** Releases that the origin was already queried for because a part was missing in their record. */
   readonly #completed = new LRUCache<string, true>({ max: 5_000 })
   readonly #reported = new LRUCache<string, string>({ max: 5_000 })
 
-  constructor(parts: DownloadDocumentsParts) {
+  constructor(parts: DownloadMetadataReaderParts) {
     this.#parts = parts
   }
 
@@ -55,7 +55,7 @@ export class DownloadDocuments {
    * @throws MirrorError `STORAGE_FAILED` if the origin no longer provides a lost part; any error from
    *   `ReleaseCache.getPackage`
    */
-  async get(id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
+  async get(id: PackageId, call: RequestContext): Promise<CacheResult<PackageDownloadMetadata>> {
     const { releases, sources } = this.#parts
     const result = await releases.getPackage(id, call)
     const { release, published } = result.value
@@ -84,12 +84,12 @@ export class DownloadDocuments {
    * @throws MirrorError `NOT_CACHED` if no metadata refers to it; the origin's error or `STORAGE_FAILED` if the file is
    *   lost and cannot be fetched again
    */
-  async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
+  async readChecksums(id: ReleaseId, digest: Sha256, call: RequestContext): Promise<CacheResult<Uint8Array>> {
     const { releases, providerStore, sources, signer, fleet } = this.#parts
     let stored = await releases.readVerificationFile(id, digest)
-    const findSigned = async (release: Release | undefined) => {
+    const findSigned = async (release: ReleaseRecord | undefined) => {
       const signed = release && (await this.#sign(id, release))
-      return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256(bytes) === digest) ?? 'unknown'
+      return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256Hex(bytes) === digest) ?? 'unknown'
     }
     if (stored === 'unknown') {
       const mayFetch = signer?.isNetworkMirror(id.address.hostname)
@@ -117,7 +117,7 @@ export class DownloadDocuments {
    * Clients need a signature, but network mirrors and lock files have none. The mirror signs only its responses. The
    * record stays unsigned, so that policies, `explain` and exports do not mistake the signature for a publisher's.
    */
-  async #sign({ address }: ReleaseId, { platforms }: Release): Promise<SignedChecksums | undefined> {
+  async #sign({ address }: ReleaseId, { platforms }: ReleaseRecord): Promise<SignedChecksums | undefined> {
     const { signer } = this.#parts
     const files = Object.values(platforms)
     const isLocked = files.some(({ authentication }) => 'lockFile' in authentication)
@@ -126,9 +126,9 @@ export class DownloadDocuments {
   }
 
   /** Undefined if a part of it is lost. */
-  async #read(id: PackageId, { release, published }: PublishedPackage): Promise<DownloadFacts | undefined> {
+  async #read(id: PackageId, { release, published }: PackageWithRelease): Promise<PackageDownloadMetadata | undefined> {
     const { document, signingKeys } = published
-    const checksums = checksumsOf(published)
+    const checksums = getChecksumFileDigests(published)
     for (const digest of Object.values(checksums)) {
       if ((await this.#readBytes(id, digest)) === undefined) return undefined
     }
@@ -144,19 +144,19 @@ export class DownloadDocuments {
   }
 
   /** Older versions of the mirror did not store an unsigned release's signature, even if the metadata named it. */
-  #isComplete(id: PackageId, { document, checksums }: DownloadFacts): boolean {
-    if (checksums.signature !== undefined || !isNamed(document.shasums_signature_url)) return true
+  #isComplete(id: PackageId, { document, checksums }: PackageDownloadMetadata): boolean {
+    if (checksums.signature !== undefined || !isNonBlankString(document.shasums_signature_url)) return true
     const name = formatReleaseName(id)
     const isCompleted = this.#completed.has(name)
     this.#completed.set(name, true)
     return isCompleted
   }
 
-  async #readPackages(id: PackageId, digest: Sha256, release: Release): Promise<JsonValue | undefined> {
+  async #readPackages(id: PackageId, digest: Sha256, release: ReleaseRecord): Promise<JsonValue | undefined> {
     const bytes = await this.#readBytes(id, digest)
     if (bytes === undefined) return undefined
     const packages = parseJson(bytes)
-    const fault = findFault(packages, {
+    const fault = findPackagesFieldProblem(packages, {
       platform: formatPlatform(id.platform),
       known: await this.#knownPackages(id, release),
       files: new Set(release.files.map(({ digest }) => digest)),
@@ -174,10 +174,10 @@ export class DownloadDocuments {
     return undefined
   }
 
-  async #knownPackages(id: ReleaseId, release: Release): Promise<Map<string, KnownPackage>> {
+  async #knownPackages(id: ReleaseId, release: ReleaseRecord): Promise<Map<string, KnownArchiveHashes>> {
     const { providerStore, hashes } = this.#parts
     const { archives } = await providerStore.find(id)
-    const known = new Map<string, KnownPackage>()
+    const known = new Map<string, KnownArchiveHashes>()
     for (const [name, { digest, statedHashes }] of Object.entries(release.platforms)) {
       const archive = archives.get(name)
       const isCached = archive?.digest === digest
@@ -189,12 +189,12 @@ export class DownloadDocuments {
   }
 }
 
-function withChecksums(document: JsonObject, { keys, sums, signature }: SignedChecksums): DownloadFacts {
+function withChecksums(document: JsonObject, { keys, sums, signature }: SignedChecksums): PackageDownloadMetadata {
   return {
     document: { ...document, shasums_url: 'SHA256SUMS', shasums_signature_url: 'SHA256SUMS.sig' },
     signingKeys: { gpg_public_keys: keys.map((key) => key.document) },
     packages: undefined,
-    checksums: { sums: assertSha256(sha256(sums)), signature: assertSha256(sha256(signature)) },
+    checksums: { sums: assertSha256(sha256Hex(sums)), signature: assertSha256(sha256Hex(signature)) },
   }
 }
 

@@ -1,15 +1,15 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { AuthenticatedRelease, InferredPackage } from '../../../terraform/verify/authenticate-release.ts'
+import type { AuthenticatedRelease, PackageFromChecksums } from '../../../terraform/verify/authenticate-release.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import type { Release } from './release-record.ts'
+import type { ReleaseRecord } from './release-record.ts'
 
 /** A release's record, and the platforms that the origin's last response left unresolved. */
-export interface KnownRelease {
-  readonly release: Release
+export interface ReleaseState {
+  readonly release: ReleaseRecord
   /** Platforms without download metadata, whose archive is named in an accepted SHA256SUMS. By `OS_ARCH`. */
-  readonly inferred: ReadonlyMap<string, InferredPackage>
+  readonly inferred: ReadonlyMap<string, PackageFromChecksums>
   /** Why a platform that was requested is not in `release`. By `OS_ARCH`. */
   readonly problems: ReadonlyMap<string, MirrorError>
   /** Set if the origin did not respond for a platform that is neither recorded nor inferred. */
@@ -17,12 +17,12 @@ export interface KnownRelease {
 }
 
 /** True if there is nothing to serve: the origin responded with a 404 for every platform. */
-export function isEmpty({ release, inferred }: KnownRelease): boolean {
+export function hasNoPackages({ release, inferred }: ReleaseState): boolean {
   return inferred.size === 0 && Object.keys(release.platforms).length === 0
 }
 
 /** Combines a record with the unresolved platforms of `before`, except those that are now recorded. */
-export function knownRelease(release: Release, before?: KnownRelease): KnownRelease {
+export function toReleaseState(release: ReleaseRecord, before?: ReleaseState): ReleaseState {
   if (before === undefined) return { release, inferred: new Map(), problems: new Map(), unanswered: undefined }
   return {
     ...before,
@@ -33,12 +33,12 @@ export function knownRelease(release: Release, before?: KnownRelease): KnownRele
 }
 
 /** Combines a record with the platforms that the origin's response left unresolved. */
-export function releaseWithGaps(
-  release: Release,
+export function toPartialReleaseState(
+  release: ReleaseRecord,
   offered: AuthenticatedRelease,
   problems: ReadonlyMap<string, MirrorError>,
-): KnownRelease {
-  const inferred = new Map<string, InferredPackage>()
+): ReleaseState {
+  const inferred = new Map<string, PackageFromChecksums>()
   let unanswered: MirrorError | undefined
   for (const platform of offered.unanswered) {
     const name = formatPlatform(platform.platform)
@@ -50,39 +50,39 @@ export function releaseWithGaps(
 }
 
 /** A frozen release whose origin now offers other files. New platforms in that offer are rejected, not absent. */
-export function unchangedRelease(
-  release: Release,
+export function toStateAfterRejectedChange(
+  release: ReleaseRecord,
   { packages }: AuthenticatedRelease,
   { changed, problems }: { changed: MirrorError; problems: ReadonlyMap<string, MirrorError> },
-): KnownRelease {
+): ReleaseState {
   const offered = packages.map(({ published }) => [formatPlatform(published.platform), changed] as const)
-  return { ...knownRelease(release), problems: omitRecorded(release, new Map([...problems, ...offered])) }
+  return { ...toReleaseState(release), problems: omitRecorded(release, new Map([...problems, ...offered])) }
 }
 
-function omitRecorded<T>(release: Release, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
+function omitRecorded<T>(release: ReleaseRecord, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
   return new Map([...byPlatform].filter(([platform]) => release.platforms[platform] === undefined))
 }
 
 /** Platforms that were requested, or will be, and are not among the accepted packages. As `OS_ARCH`. */
-export function missingPlatforms({ refused, unanswered, absent }: AuthenticatedRelease): string[] {
+export function listMissingPlatforms({ refused, unanswered, absent }: AuthenticatedRelease): string[] {
   return [...refused, ...unanswered, ...absent].map(({ platform }) => formatPlatform(platform))
 }
 
 /** Why platforms that were requested are not among the accepted packages, by `OS_ARCH`. */
-export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease, id: ReleaseId) {
+export function getErrorsByPlatform({ refused, unanswered, absent }: AuthenticatedRelease, id: ReleaseId) {
   const problems = new Map<string, MirrorError>()
   const failed = [...refused, ...unanswered.filter(({ isDeferred }) => !isDeferred)]
   for (const { platform, error } of failed) problems.set(formatPlatform(platform), error)
   for (const { platform, upstreamUrl, detail } of absent) {
     const name = formatPlatform(platform)
     const suffix = detail === undefined ? '' : `; the origin says: ${detail}`
-    problems.set(name, platformNotFound(id, name, { suffix, upstreamUrl, upstreamStatus: 404 }))
+    problems.set(name, platformNotFoundError(id, name, { suffix, upstreamUrl, upstreamStatus: 404 }))
   }
   return problems
 }
 
 /** The error for a platform for which a version is not published. `suffix` is appended to the message. */
-export function platformNotFound(
+export function platformNotFoundError(
   id: ReleaseId,
   platform: string,
   { suffix = '', ...upstream }: { suffix?: string; upstreamUrl?: string; upstreamStatus?: number } = {},

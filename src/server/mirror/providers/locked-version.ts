@@ -1,69 +1,79 @@
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import type { LockedItems } from '../../cache/inventory/item-records.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { LockedVersionItems } from '../../cache/inventory/item-records.ts'
 import { formatPackageName, formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import {
-  archiveKey,
-  type CachedVersion,
-  freezeKey,
-  inService,
-  NOTHING_CACHED,
-  type ProviderRecords,
-  releaseKey,
+  EMPTY_VERSION_RECORDS,
+  filterServableArchives,
+  getArchiveRecordKey,
+  getFreezeRecordKey,
+  getReleaseRecordKey,
+  type ProviderRecordReader,
+  type ProviderVersionRecords,
 } from './provider-records.ts'
-import { type ArchiveRecord, evidenceOf, type FreezeRecord, packageItem, type Release } from './release-record.ts'
+import {
+  type ArchiveRecord,
+  getVerificationFileDigests,
+  type ReleaseRecord,
+  toCachedPackageItem,
+  type VersionFreezeRecord,
+} from './release-record.ts'
 
 interface LockedVersionParts {
   readonly lock: DisposableStack
   readonly store: RecordStore
-  readonly records: ProviderRecords
-  readonly inventory: Inventory
+  readonly records: ProviderRecordReader
+  readonly inventory: CacheInventory
   /** Called after each write. The argument is undefined after a failed write, which may still have reached the disk. */
-  readonly onWrite: (cached: CachedVersion | undefined) => Promise<void>
+  readonly onWrite: (cached: ProviderVersionRecords | undefined) => Promise<void>
 }
 
 /**
  * The only way to write the records of a provider version. `ProviderStore.lock` provides it. Do not keep it during a
  * download. Methods throw MirrorError `STORAGE_FULL` and `STORAGE_FAILED`.
  */
-export class LockedVersion implements LockedItems {
+export class LockedProviderVersion implements LockedVersionItems {
   readonly id: ReleaseId
   readonly #parts: LockedVersionParts
-  #cached: CachedVersion
+  #cached: ProviderVersionRecords
 
-  constructor(id: ReleaseId, cached: CachedVersion, parts: LockedVersionParts) {
+  constructor(id: ReleaseId, cached: ProviderVersionRecords, parts: LockedVersionParts) {
     this.id = id
     this.#cached = cached
     this.#parts = parts
   }
 
-  get cached(): CachedVersion {
+  get cached(): ProviderVersionRecords {
     return this.#cached
   }
 
   get items(): CachedItem[] {
     const name = formatReleaseName(this.id)
-    return Array.from(this.#cached.archives, ([platform, archive]) => packageItem(`${name} ${platform}`, archive))
+    return Array.from(this.#cached.archives, ([platform, archive]) =>
+      toCachedPackageItem(`${name} ${platform}`, archive),
+    )
   }
 
   /**
    * The caller must hold the verification files. Archives of an earlier generation with different bytes are no longer
    * served afterward.
    */
-  saveRelease(release: Release): Promise<void> {
-    const archives = inService(this.#cached.archives, release)
+  saveRelease(release: ReleaseRecord): Promise<void> {
+    const archives = filterServableArchives(this.#cached.archives, release)
     return this.#write({ ...this.#cached, release, archives }, ({ store, inventory }) =>
       // After the write, because reconciling the inventory drops verification files that have no record.
-      store.put(releaseKey(this.id), release).finally(() => inventory.addVerificationFiles(evidenceOf(release))),
+      store
+        .put(getReleaseRecordKey(this.id), release)
+        .finally(() => inventory.addVerificationFiles(getVerificationFileDigests(release))),
     )
   }
 
   /** From then on, no known file of the version may change. */
   freeze(generation: number, pinnedAt: string): Promise<void> {
-    const frozen: FreezeRecord = { format: 1, generation, pinnedAt }
-    return this.#write({ ...this.#cached, frozen }, ({ store }) => store.put(freezeKey(this.id), frozen))
+    const frozen: VersionFreezeRecord = { format: 1, generation, pinnedAt }
+    return this.#write({ ...this.#cached, frozen }, ({ store }) => store.put(getFreezeRecordKey(this.id), frozen))
   }
 
   /** The caller must hold the archive's blob. */
@@ -85,9 +95,9 @@ export class LockedVersion implements LockedItems {
       await this.deleteItem(formatPackageName({ ...this.id, platform }))
     }
     if (!forget) return false
-    await this.#write(NOTHING_CACHED, async ({ store }) => {
-      await store.delete(releaseKey(this.id))
-      await store.delete(freezeKey(this.id))
+    await this.#write(EMPTY_VERSION_RECORDS, async ({ store }) => {
+      await store.delete(getReleaseRecordKey(this.id))
+      await store.delete(getFreezeRecordKey(this.id))
     })
     return release !== undefined || frozen !== undefined
   }
@@ -103,13 +113,15 @@ export class LockedVersion implements LockedItems {
     else archives.set(platform, archive)
     return this.#write({ ...this.#cached, archives }, ({ store, inventory }) =>
       inventory.change(formatPackageName(id), async () => {
-        await (archive === undefined ? store.delete(archiveKey(id)) : store.put(archiveKey(id), archive))
-        return archive && packageItem(formatPackageName(id), archive)
+        await (archive === undefined
+          ? store.delete(getArchiveRecordKey(id))
+          : store.put(getArchiveRecordKey(id), archive))
+        return archive && toCachedPackageItem(formatPackageName(id), archive)
       }),
     )
   }
 
-  async #write(next: CachedVersion, write: (parts: LockedVersionParts) => Promise<void>): Promise<void> {
+  async #write(next: ProviderVersionRecords, write: (parts: LockedVersionParts) => Promise<void>): Promise<void> {
     if (this.#parts.lock.disposed) throw new Error(`${formatReleaseName(this.id)} is no longer locked`)
     try {
       await write(this.#parts)

@@ -4,7 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import type { PackageHash, Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { HashRecord } from './release-record.ts'
+import { PackageHashRecord } from './release-record.ts'
 
 /** Hashing waits this long at most for an archive's transfers. A slower transfer is not limited by the CPU. */
 const MAX_DELAY_MS = 10_000
@@ -14,17 +14,17 @@ const SYSTEM_ERROR = /^no h1: E[A-Z]+:/
 const WORKER_FAILURE = /^no h1: (?:took longer|the worker) /
 
 /** Computes a zip's `h1:` hashes. `terraform/verify/h1-worker.ts` does so in a worker thread, one zip at a time. */
-export interface Hasher extends AsyncDisposable {
+export interface ZipHasher extends AsyncDisposable {
   hash(path: string): Promise<{ hashes: readonly PackageHash[]; reason?: string }>
 }
 
 /** The `h1:` hashes of cached archives. Each is computed once in the background, and again if its record is lost. */
-export class PackageHashes {
+export class PackageHashCache {
   readonly #records: RecordStore
   readonly #blobs: BlobStore
-  readonly #hasher: Hasher
+  readonly #hasher: ZipHasher
   readonly #log: Log
-  readonly #known = new LRUCache<string, Promise<HashRecord | undefined>>({ max: 20_000 })
+  readonly #known = new LRUCache<string, Promise<PackageHashRecord | undefined>>({ max: 20_000 })
   readonly #running = new Map<string, Promise<void>>()
   readonly #isInUse: ((digest: Sha256) => boolean) | undefined
   /** Computations that no one waits for, each with the function that ends its delay. */
@@ -34,7 +34,7 @@ export class PackageHashes {
   constructor(parts: {
     records: RecordStore
     blobs: BlobStore
-    hasher: Hasher
+    hasher: ZipHasher
     isInUse?: (digest: Sha256) => boolean
     log: Log
   }) {
@@ -112,7 +112,7 @@ export class PackageHashes {
     const { hashes, reason } = await this.#hasher.hash(file.path)
     if (this.#closed) return
     if (SYSTEM_ERROR.test(reason ?? '')) throw new Error(reason)
-    const record: HashRecord = { format: 1, h1: [...hashes], ...(reason === undefined ? {} : { reason }) }
+    const record: PackageHashRecord = { format: 1, h1: [...hashes], ...(reason === undefined ? {} : { reason }) }
     this.#known.set(digest, Promise.resolve(record))
     await this.#records.put(['hashes', digest], record)
     if (reason !== undefined) this.#log.warn({ archive: name, reason }, 'an archive has no h1')
@@ -123,11 +123,11 @@ export class PackageHashes {
     }
   }
 
-  #find(digest: Sha256): Promise<HashRecord | undefined> {
+  #find(digest: Sha256): Promise<PackageHashRecord | undefined> {
     const known = this.#known.get(digest)
     if (known !== undefined) return known
     const reading = this.#records.get(['hashes', digest]).then((stored) => {
-      const record = HashRecord.safeParse(stored).data
+      const record = PackageHashRecord.safeParse(stored).data
       const reason = record?.reason ?? ''
       return SYSTEM_ERROR.test(reason) || WORKER_FAILURE.test(reason) ? undefined : record
     })

@@ -1,70 +1,76 @@
-import { inBatches } from '../../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../../base/concurrency/in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { parsePlatformName } from '../../../terraform/protocol/platform.ts'
-import { findProviderAddress, formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { tryParsePlatform } from '../../../terraform/protocol/platform.ts'
+import { asCanonicalProviderAddress, formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { CachedFile, FileGroup, ItemRecords, Recorded, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type {
+  CachedFile,
+  ItemRecordStore,
+  RecordedVersionContents,
+  RecordSchemas,
+  VersionFileGroup,
+} from '../../cache/inventory/item-records.ts'
 import {
-  asPackage,
   formatPackageName,
   formatReleaseName,
   parseItemName,
   type ReleaseId,
+  toPackageId,
 } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { CachedProviders } from './cached-providers.ts'
+import type { ProviderStore } from './cached-providers.ts'
 import {
   ArchiveRecord,
-  checksumsOf,
-  evidenceOf,
-  FreezeRecord,
-  HashRecord,
-  packageItem,
-  Release,
-  TrustRecord,
+  getChecksumFileDigests,
+  getVerificationFileDigests,
+  PackageHashRecord,
+  ProviderTrustRecord,
+  ReleaseRecord,
+  toCachedPackageItem,
+  VersionFreezeRecord,
 } from './release-record.ts'
 
 /** The records of packages, and of the releases that they belong to. */
-export class PackageItems implements ItemRecords, RecordSchemas {
+export class ProviderItemRecords implements ItemRecordStore, RecordSchemas {
   readonly kind = 'provider'
   readonly schemas = {
-    'providers/*/*/*/trust': TrustRecord,
-    'providers/*/*/*/versions/*/release': Release,
-    'providers/*/*/*/versions/*/pin': FreezeRecord,
+    'providers/*/*/*/trust': ProviderTrustRecord,
+    'providers/*/*/*/versions/*/release': ReleaseRecord,
+    'providers/*/*/*/versions/*/pin': VersionFreezeRecord,
     'providers/*/*/*/versions/*/archives/*': ArchiveRecord,
   }
-  readonly derivedSchemas = { hashes: HashRecord }
-  readonly #cachedProviders: CachedProviders
+  readonly derivedSchemas = { hashes: PackageHashRecord }
+  readonly #cachedProviders: ProviderStore
 
-  constructor(cachedProviders: CachedProviders) {
+  constructor(cachedProviders: ProviderStore) {
     this.#cachedProviders = cachedProviders
   }
 
   ownerOf([, hostname = '', namespace = '', type = '', , versionName = '', , platform = '']: RecordKey) {
-    const address = findProviderAddress({ hostname, namespace, type })
+    const address = asCanonicalProviderAddress({ hostname, namespace, type })
     const version = parseVersion(versionName)
-    return address && version && ({ kind: this.kind, address, version, platform: parsePlatformName(platform) } as const)
+    return address && version && ({ kind: this.kind, address, version, platform: tryParsePlatform(platform) } as const)
   }
 
-  async *recorded(): AsyncIterable<Recorded> {
+  async *recorded(): AsyncIterable<RecordedVersionContents> {
     for await (const address of this.#cachedProviders.records.providers()) {
       const versions = await this.#cachedProviders.records.versions(address)
-      yield* inBatches(versions, (version) => this.#readContents({ address, version }))
+      yield* mapInBatches(versions, (version) => this.#readContents({ address, version }))
     }
   }
 
   async readItem(name: string): Promise<CachedItem | undefined> {
-    const id = asPackage(parseItemName(name))
+    const id = toPackageId(parseItemName(name))
     const record = id && (await this.#cachedProviders.records.readArchive(id))
-    return record && packageItem(name, record)
+    return record && toCachedPackageItem(name, record)
   }
 
   lock(id: ItemVersion & ReleaseId) {
     return this.#cachedProviders.lock(id)
   }
 
-  async *files(prefix: string): AsyncIterable<FileGroup> {
+  async *files(prefix: string): AsyncIterable<VersionFileGroup> {
     // A provider's or release's name can be shorter than a prefix that its packages match.
     const mayMatch = (name: string): boolean => name.startsWith(prefix) || prefix.startsWith(name)
     for await (const address of this.#cachedProviders.records.providers()) {
@@ -80,14 +86,14 @@ export class PackageItems implements ItemRecords, RecordSchemas {
     }
   }
 
-  async #readContents(id: ReleaseId): Promise<Recorded> {
+  async #readContents(id: ReleaseId): Promise<RecordedVersionContents> {
     const { archives, release } = await this.#cachedProviders.read(id)
     const items: CachedItem[] = []
-    const evidence = new Set(release === undefined ? [] : evidenceOf(release))
+    const evidence = new Set(release === undefined ? [] : getVerificationFileDigests(release))
     for (const [platformName, archive] of archives) {
-      const platform = parsePlatformName(platformName)
-      if (platform !== undefined) items.push(packageItem(formatPackageName({ ...id, platform }), archive))
-      for (const digest of Object.values(checksumsOf(archive))) evidence.add(digest)
+      const platform = tryParsePlatform(platformName)
+      if (platform !== undefined) items.push(toCachedPackageItem(formatPackageName({ ...id, platform }), archive))
+      for (const digest of Object.values(getChecksumFileDigests(archive))) evidence.add(digest)
     }
     return { items, evidence }
   }
@@ -96,14 +102,14 @@ export class PackageItems implements ItemRecords, RecordSchemas {
     const { release, archives } = await this.#cachedProviders.read({ address, version })
     const files: CachedFile[] = []
     for (const [name, archive] of archives) {
-      const platform = parsePlatformName(name)
+      const platform = tryParsePlatform(name)
       if (platform === undefined) continue
       const id = { kind: this.kind, address, version, platform } as const
-      const item = packageItem(formatPackageName(id), archive)
+      const item = toCachedPackageItem(formatPackageName(id), archive)
       files.push({ digest: archive.digest, use: { kind: 'item', item, id }, isRequired: true })
     }
     const outdated = new Set(release?.outdatedChecksums)
-    for (const digest of release === undefined ? [] : evidenceOf(release)) {
+    for (const digest of release === undefined ? [] : getVerificationFileDigests(release)) {
       files.push({
         digest,
         use: { kind: 'evidence', id: { kind: this.kind, address, version } },

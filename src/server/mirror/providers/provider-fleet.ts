@@ -1,8 +1,8 @@
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { ArchiveProgress } from './archive-progress.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { ArchiveDownloadProgress } from './archive-progress.ts'
 
 /**
  * What the use cases of providers need from the other replicas. `server/fleet` and `NO_OP_FLEET` implement it. Methods
@@ -10,12 +10,12 @@ import type { ArchiveProgress } from './archive-progress.ts'
  */
 
 /** The releases that any replica has frozen. */
-export interface FleetReleases {
+export interface FleetReleaseSync {
   /**
    * Adopts the fleet's release, if any, and then runs `lookUp`. If the bucket fails, a result that may be incomplete is
    * marked stale.
    */
-  syncAndLookUp<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
+  syncAndLookUp<T>(id: ReleaseId, call: RequestContext, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   /** Makes the next `syncAndLookUp` read the bucket, however fresh the release is. False if there is no bucket. */
   invalidate(id: ReleaseId): boolean
   /** The origin was just queried. Compares a frozen release with the bucket, in the background. */
@@ -27,21 +27,21 @@ export interface FleetReleases {
 }
 
 /** The archives that any replica has fetched. Every method waits for a bucket that is down. */
-export interface FleetArchives {
+export interface FleetArchiveSync {
   /** Adopts the fleet's release, if any, so that this replica requests the same bytes as the others. */
   prepare(id: PackageId, signal: AbortSignal): Promise<void>
   /** Copies an archive from the bucket, after waiting for a replica that fetches it, or takes the lease to fetch it. */
   replicate(
     id: PackageId,
     digest: Sha256,
-    fetch: { progress: ArchiveProgress; signal: AbortSignal },
-  ): Promise<Replication>
+    fetch: { progress: ArchiveDownloadProgress; signal: AbortSignal },
+  ): Promise<ArchiveReplication>
   /** Makes sure that the bucket has a cached archive and its release. */
   publish(id: PackageId): Promise<void>
 }
 
 /** One archive on its way to the other replicas. The caller disposes of it. */
-export interface Replication extends Disposable {
+export interface ArchiveReplication extends Disposable {
   /** Uploads the archive while it arrives, invisibly until it is published. */
   readonly uploadEarly: (incoming: IncomingBlob, size: number | undefined) => void
   /**

@@ -2,52 +2,52 @@ import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
 import { type Platform, parsePlatform, toPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { VersionEntry } from '../../../terraform/protocol/provider-registry.ts'
-import type { ListedVersion, ProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import type { ProviderVersionEntry } from '../../../terraform/protocol/provider-registry.ts'
+import type { ListedProviderVersion, ProviderVersionList } from '../../../terraform/protocol/provider-versions.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ReleaseId } from '../../cache/item-name.ts'
-import { version as storedVersion } from '../../cache/stored-record.ts'
-import { type CacheResult, type Call, currentUntil } from '../call.ts'
-import { chooseFailure } from '../fleet-failure.ts'
-import type { FleetVersions } from '../fleet-versions.ts'
-import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
-import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
-import type { CachedProviders } from './cached-providers.ts'
+import { providerVersionSchema } from '../../cache/stored-record.ts'
+import { addValidityDeadline, type CacheResult, type RequestContext } from '../call.ts'
+import { chooseOriginOrBucketError } from '../fleet-failure.ts'
+import type { FleetVersionSource } from '../fleet-versions.ts'
+import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../origin-lists.ts'
+import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
+import type { ProviderStore } from './cached-providers.ts'
 
 /** A provider's versions, as the provider registry protocol lists them. */
-export interface DescribedVersions {
-  readonly versions: readonly VersionEntry[]
+export interface ProviderVersionListing {
+  readonly versions: readonly ProviderVersionEntry[]
   /** Texts that the origin wants shown to users. */
   readonly warnings: readonly string[]
 }
 
-export interface ProviderListsParts extends OriginListsParts {
-  readonly providerStore: CachedProviders
-  readonly sources: Sources
-  readonly upstreamFor: UpstreamFor
-  readonly fleet: FleetVersions<ProviderAddress, VersionEntry>
+export interface ProviderVersionListsParts extends VersionListCacheParts {
+  readonly providerStore: ProviderStore
+  readonly sources: UpstreamAvailability
+  readonly upstreamFor: ProviderUpstreamLookup
+  readonly fleet: FleetVersionSource<ProviderAddress, ProviderVersionEntry>
 }
 
 /** Lists the versions of a provider: the origin's list, merged with the cached versions. */
-export class ProviderLists {
-  readonly #cachedProviders: CachedProviders
-  readonly #sources: Sources
-  readonly #fleet: ProviderListsParts['fleet']
-  readonly #lists: OriginLists<ProviderAddress, ProviderVersions>
+export class ProviderVersionLists {
+  readonly #cachedProviders: ProviderStore
+  readonly #sources: UpstreamAvailability
+  readonly #fleet: ProviderVersionListsParts['fleet']
+  readonly #lists: VersionListCache<ProviderAddress, ProviderVersionList>
 
-  constructor(parts: ProviderListsParts) {
+  constructor(parts: ProviderVersionListsParts) {
     const { providerStore, upstreamFor } = parts
     this.#cachedProviders = providerStore
     this.#sources = parts.sources
     this.#fleet = parts.fleet
-    this.#lists = new OriginLists(parts, {
+    this.#lists = new VersionListCache(parts, {
       name: 'provider',
       formatAddress: formatProviderAddress,
-      parse: parseStoredVersions,
+      parse: parseCachedProviderVersions,
       onChange: (address) => providerStore.epochs.end(formatProviderAddress(address)),
       fetch: async (address, request) => {
         const upstream = upstreamFor(address.hostname)
-        if (upstream === undefined) throw notCached(formatProviderAddress(address))
+        if (upstream === undefined) throw notCachedError(formatProviderAddress(address))
         return await upstream.versions(address, request)
       },
     })
@@ -58,7 +58,7 @@ export class ProviderLists {
    * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ProviderAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
+  async list(address: ProviderAddress, call: RequestContext): Promise<CacheResult<readonly Version[]>> {
     const result = await this.#join(address, call)
     return { ...result, value: result.value.versions }
   }
@@ -68,16 +68,17 @@ export class ProviderLists {
    * described from their records, or omitted if they have none. A sealed mirror lists only cached platforms.
    * @throws the same errors as `list`
    */
-  async describe(address: ProviderAddress, call: Call): Promise<CacheResult<DescribedVersions>> {
+  async describe(address: ProviderAddress, call: RequestContext): Promise<CacheResult<ProviderVersionListing>> {
     const result = await this.#join(address, call)
     const { versions, origin, shared } = result.value
     const listed = new Map([...shared, ...(origin?.versions ?? [])].map((entry) => [entry.version, entry]))
-    const entries: VersionEntry[] = []
+    const entries: ProviderVersionEntry[] = []
     for (const version of versions) {
       const entry = listed.get(version) ?? (await this.#describeRecorded({ address, version }))
       if (entry !== undefined) entries.push(entry)
     }
-    if (entries.length === 0 && origin === undefined) throw result.reason ?? notCached(formatProviderAddress(address))
+    if (entries.length === 0 && origin === undefined)
+      throw result.reason ?? notCachedError(formatProviderAddress(address))
     return { ...result, value: { versions: entries, warnings: origin?.warnings ?? [] } }
   }
 
@@ -85,7 +86,7 @@ export class ProviderLists {
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws the same errors as `VersionListCache.getVersion`
    */
-  getVersion({ address, version }: ReleaseId, call: Call): Promise<ListedVersion> {
+  getVersion({ address, version }: ReleaseId, call: RequestContext): Promise<ListedProviderVersion> {
     return this.#lists.getVersion(address, version, call)
   }
 
@@ -93,12 +94,12 @@ export class ProviderLists {
    * The list as the origin gives it now.
    * @throws the same errors as `VersionListCache.fetch`
    */
-  fetch(address: ProviderAddress, call: Call): Promise<ProviderVersions> {
+  fetch(address: ProviderAddress, call: RequestContext): Promise<ProviderVersionList> {
     return this.#lists.fetch(address, call)
   }
 
   /** The cached state of the origin's list. Does not query the origin. */
-  peek(address: ProviderAddress): Promise<RememberedList<ProviderVersions>> {
+  peek(address: ProviderAddress): Promise<CachedVersionListState<ProviderVersionList>> {
     return this.#lists.peek(address)
   }
 
@@ -107,11 +108,11 @@ export class ProviderLists {
     return this.#lists.idle()
   }
 
-  async #join(address: ProviderAddress, call: Call): Promise<CacheResult<JoinedVersions>> {
+  async #join(address: ProviderAddress, call: RequestContext): Promise<CacheResult<JoinedVersions>> {
     const cached = this.#sources.parentOf?.(address.hostname)
       ? []
       : await this.#cachedProviders.installableVersions(address)
-    const join = (shared: readonly VersionEntry[], origin?: ProviderVersions): JoinedVersions => {
+    const join = (shared: readonly ProviderVersionEntry[], origin?: ProviderVersionList): JoinedVersions => {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
     }
@@ -121,23 +122,23 @@ export class ProviderLists {
     }
     if (this.#sources.isSealed(address.hostname)) {
       const { value, failure } = await withoutOrigin()
-      if (value.versions.length === 0) throw failure ?? notCached(formatProviderAddress(address))
+      if (value.versions.length === 0) throw failure ?? notCachedError(formatProviderAddress(address))
       if (failure !== undefined) return { value, outcome: 'stale', reason: failure }
       return { value, outcome: 'hit', ...(!this.#sources.canFetch(address.hostname) && { isCurrent: always }) }
     }
     try {
       const result = await this.#lists.get(address, call)
       const value = join(await this.#fleet.unlisted(address, result.value.versions, call), result.value)
-      return currentUntil(performance.now() + this.#fleet.freshForMs, { ...result, value })
+      return addValidityDeadline(performance.now() + this.#fleet.freshForMs, { ...result, value })
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { value, failure } = await withoutOrigin()
-      if (value.versions.length === 0) throw chooseFailure(error, failure)
+      if (value.versions.length === 0) throw chooseOriginOrBucketError(error, failure)
       return { value, outcome: 'stale', reason: error }
     }
   }
 
-  async #describeRecorded(id: ReleaseId): Promise<VersionEntry | undefined> {
+  async #describeRecorded(id: ReleaseId): Promise<ProviderVersionEntry | undefined> {
     const { release, archives } = await this.#cachedProviders.find(id)
     if (release === undefined) return undefined
     const isSealed = this.#sources.isSealed(id.address.hostname)
@@ -151,9 +152,9 @@ interface JoinedVersions {
   /** Ascending. */
   readonly versions: readonly Version[]
   /** Undefined while there is no list of the origin. */
-  readonly origin: ProviderVersions | undefined
+  readonly origin: ProviderVersionList | undefined
   /** What the bucket of a fleet adds. */
-  readonly shared: readonly VersionEntry[]
+  readonly shared: readonly ProviderVersionEntry[]
 }
 
 /** A sealed mirror responds from its records alone, and their changes end the epoch. */
@@ -168,20 +169,20 @@ const platformSchema = z.object({ os: z.string(), arch: z.string() }).transform(
   return z.NEVER
 })
 
-/** A `VersionEntry` in the metadata cache. */
-export const StoredVersionEntry = z.object({
-  version: storedVersion,
+/** A `ProviderVersionEntry` in the metadata cache. */
+export const storedVersionEntrySchema = z.object({
+  version: providerVersionSchema,
   protocols: z.array(z.string()),
   platforms: z.array(platformSchema),
 })
 
 const storedVersionsSchema = z.object({
-  versions: z.array(StoredVersionEntry.extend({ spelling: z.string(), publishedAt: z.number().optional() })),
+  versions: z.array(storedVersionEntrySchema.extend({ spelling: z.string(), publishedAt: z.number().optional() })),
   warnings: z.array(z.string()),
   problems: z.array(z.string()),
 })
 
 /** Reads a cached list; undefined if it is not one, for example because another version of the program wrote it. */
-export function parseStoredVersions(stored: unknown): ProviderVersions | undefined {
+export function parseCachedProviderVersions(stored: unknown): ProviderVersionList | undefined {
   return storedVersionsSchema.safeParse(stored).data
 }

@@ -1,31 +1,35 @@
 import type { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
-import { formatPlatform, type Platform, parsePlatformName } from '../../../terraform/protocol/platform.ts'
-import { findProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
+import { asCanonicalProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { ArchiveRecord, FreezeRecord, Release, TrustRecord } from './release-record.ts'
+import { ArchiveRecord, ProviderTrustRecord, ReleaseRecord, VersionFreezeRecord } from './release-record.ts'
 
 /** Everything that is recorded of one version of a provider. */
-export interface CachedVersion {
-  readonly release: Release | undefined
+export interface ProviderVersionRecords {
+  readonly release: ReleaseRecord | undefined
   /** Set once an archive of the version was cached: from then on no known file may change. */
-  readonly frozen: FreezeRecord | undefined
+  readonly frozen: VersionFreezeRecord | undefined
   /** By `OS_ARCH`, without archives of a generation that was replaced. */
   readonly archives: ReadonlyMap<string, ArchiveRecord>
 }
 
 /** A version without any record. */
-export const NOTHING_CACHED: CachedVersion = { release: undefined, frozen: undefined, archives: new Map() }
+export const EMPTY_VERSION_RECORDS: ProviderVersionRecords = {
+  release: undefined,
+  frozen: undefined,
+  archives: new Map(),
+}
 
 /**
  * Reads the records of providers as they are on disk. Every method throws MirrorError `STORAGE_FAILED`.
  *
  * On disk: `providers/HOST/NAMESPACE/TYPE/{trust, versions/VERSION/{release, pin, archives/OS_ARCH}}`.
  */
-export class ProviderRecords {
+export class ProviderRecordReader {
   readonly #records: RecordStore
   readonly #log: Log
 
@@ -39,7 +43,7 @@ export class ProviderRecords {
     for (const hostname of await this.#records.children(['providers'])) {
       for (const namespace of await this.#records.children(['providers', hostname])) {
         for (const type of await this.#records.children(['providers', hostname, namespace])) {
-          const address = findProviderAddress({ hostname, namespace, type })
+          const address = asCanonicalProviderAddress({ hostname, namespace, type })
           if (address !== undefined) yield address
         }
       }
@@ -55,40 +59,42 @@ export class ProviderRecords {
   /** The platforms for which there is an archive record, readable or not. */
   async platforms(id: ReleaseId): Promise<Platform[]> {
     const names = await this.#records.children([...versionKey(id), 'archives'])
-    return names.map(parsePlatformName).filter((platform) => platform !== undefined)
+    return names.map(tryParsePlatform).filter((platform) => platform !== undefined)
   }
 
-  async readVersion(id: ReleaseId): Promise<CachedVersion> {
+  async readVersion(id: ReleaseId): Promise<ProviderVersionRecords> {
     const names = await this.#records.children(versionKey(id))
-    if (names.length === 0) return NOTHING_CACHED
+    if (names.length === 0) return EMPTY_VERSION_RECORDS
     const archives = await this.#readArchives(id)
     const release = await this.readRelease(id)
     const frozen = (await this.readFreeze(id)) ?? inferFreezeRecord(archives)
-    return { release, frozen, archives: inService(archives, release) }
+    return { release, frozen, archives: filterServableArchives(archives, release) }
   }
 
   /** Archives of a replaced generation, by `OS_ARCH`: their records still exist, but they are not served any more. */
   async readRetired(id: ReleaseId): Promise<ReadonlyMap<string, ArchiveRecord>> {
     const archives = await this.#readArchives(id)
-    const serving = inService(archives, await this.readRelease(id))
+    const serving = filterServableArchives(archives, await this.readRelease(id))
     return new Map([...archives].filter(([platform]) => !serving.has(platform)))
   }
 
-  readRelease(id: ReleaseId): Promise<Release | undefined> {
-    return this.#read(releaseKey(id), Release)
+  readRelease(id: ReleaseId): Promise<ReleaseRecord | undefined> {
+    return this.#read(getReleaseRecordKey(id), ReleaseRecord)
   }
 
-  readFreeze(id: ReleaseId): Promise<FreezeRecord | undefined> {
-    return this.#read(freezeKey(id), FreezeRecord)
+  readFreeze(id: ReleaseId): Promise<VersionFreezeRecord | undefined> {
+    return this.#read(getFreezeRecordKey(id), VersionFreezeRecord)
   }
 
   readArchive(id: PackageId): Promise<ArchiveRecord | undefined> {
-    return this.#read(archiveKey(id), ArchiveRecord)
+    return this.#read(getArchiveRecordKey(id), ArchiveRecord)
   }
 
   /** Set once a release of this provider was signed. */
-  async readTrust(address: ProviderAddress): Promise<TrustRecord | undefined> {
-    return (await this.#read(trustKey(address), TrustRecord)) ?? (await this.#findSignedRelease(address))
+  async readTrust(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
+    return (
+      (await this.#read(getTrustRecordKey(address), ProviderTrustRecord)) ?? (await this.#findSignedRelease(address))
+    )
   }
 
   async #readArchives(id: ReleaseId): Promise<Map<string, ArchiveRecord>> {
@@ -101,7 +107,7 @@ export class ProviderRecords {
   }
 
   /** Rebuilds a damaged trust record from a signed release, which is always written after that record. */
-  async #findSignedRelease(address: ProviderAddress): Promise<TrustRecord | undefined> {
+  async #findSignedRelease(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
     for (const version of await this.versions(address)) {
       const release = await this.readRelease({ address, version })
       for (const { authentication } of Object.values(release?.platforms ?? {})) {
@@ -122,9 +128,9 @@ export class ProviderRecords {
  * The archives that may be served with a release. Writing the release record activates a new generation. From then on,
  * older archives with different bytes are ignored, even if a crash leaves their records behind.
  */
-export function inService(
+export function filterServableArchives(
   archives: ReadonlyMap<string, ArchiveRecord>,
-  release: Release | undefined,
+  release: ReleaseRecord | undefined,
 ): ReadonlyMap<string, ArchiveRecord> {
   const isRetired = (platform: string, { generation, digest }: ArchiveRecord): boolean =>
     release !== undefined && generation < release.generation && release.platforms[platform]?.digest !== digest
@@ -132,7 +138,7 @@ export function inService(
 }
 
 /** Rebuilds a damaged freeze record from an archive, which is always written after that record. */
-function inferFreezeRecord(archives: ReadonlyMap<string, ArchiveRecord>): FreezeRecord | undefined {
+function inferFreezeRecord(archives: ReadonlyMap<string, ArchiveRecord>): VersionFreezeRecord | undefined {
   for (const { generation, cachedAt } of archives.values()) return { format: 1, generation, pinnedAt: cachedAt }
   return undefined
 }
@@ -141,7 +147,7 @@ function providerKey({ hostname, namespace, type }: ProviderAddress): RecordKey 
   return ['providers', hostname, namespace, type]
 }
 
-export function trustKey(address: ProviderAddress): RecordKey {
+export function getTrustRecordKey(address: ProviderAddress): RecordKey {
   return [...providerKey(address), 'trust']
 }
 
@@ -149,15 +155,15 @@ function versionKey({ address, version }: ReleaseId): RecordKey {
   return [...providerKey(address), 'versions', version]
 }
 
-export function releaseKey(id: ReleaseId): RecordKey {
+export function getReleaseRecordKey(id: ReleaseId): RecordKey {
   return [...versionKey(id), 'release']
 }
 
 /** The record is called `pin` on disk. That name predates operators' pins, which are unrelated. */
-export function freezeKey(id: ReleaseId): RecordKey {
+export function getFreezeRecordKey(id: ReleaseId): RecordKey {
   return [...versionKey(id), 'pin']
 }
 
-export function archiveKey(id: PackageId): RecordKey {
+export function getArchiveRecordKey(id: PackageId): RecordKey {
   return [...versionKey(id), 'archives', formatPlatform(id.platform)]
 }

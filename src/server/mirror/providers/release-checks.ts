@@ -2,25 +2,25 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { type Flight, SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
+import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { Call } from '../call.ts'
-import type { ClientWork } from '../client-work.ts'
-import type { OriginWork } from '../patience.ts'
-import { waitFor } from '../patience.ts'
-import { isEmpty, type KnownRelease, knownRelease, problemsOf } from './known-release.ts'
-import type { FleetReleases } from './provider-fleet.ts'
+import type { RequestContext } from '../call.ts'
+import type { ClientFetchTracker } from '../client-work.ts'
+import type { OriginFetchTarget } from '../patience.ts'
+import { awaitOriginOrTimeout } from '../patience.ts'
+import { getErrorsByPlatform, hasNoPackages, type ReleaseState, toReleaseState } from './known-release.ts'
+import type { FleetReleaseSync } from './provider-fleet.ts'
 import {
-  fetchPackage,
-  fetchRelease,
-  PATIENCE_MS,
+  fetchAndVerifyPackageMetadata,
+  fetchAndVerifyRelease,
+  PLATFORM_METADATA_MAX_WAIT_MS,
   type ReleaseFetchParts,
-  type ReleaseQuestion,
+  type ReleaseFetchRequest,
 } from './release-fetch.ts'
 import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
 
@@ -28,7 +28,7 @@ import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
 const DEFERRED_FETCH_DELAY_MS = 1_000
 
 /** What is known of a release since the origin was last queried for it. */
-export interface ReleaseCheck extends AcceptedRelease {
+export interface ReleaseCheckResult extends AcceptedRelease {
   /** Why the origin could not confirm the release; `known` is then what was known before. */
   readonly failure?: MirrorError
   /** When the origin last confirmed what is known. Milliseconds since 1970. */
@@ -38,28 +38,28 @@ export interface ReleaseCheck extends AcceptedRelease {
 }
 
 /** What is kept in memory of the last check with the origin. */
-export interface RememberedCheck {
+export interface LastReleaseCheck {
   /** Undefined if none succeeded since the start. */
-  readonly check: ReleaseCheck | undefined
+  readonly check: ReleaseCheckResult | undefined
   /** Why the last check failed, if nothing was known before. `at` is in milliseconds since 1970. */
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
 }
 
 /** Undefined if the origin did not respond. */
-type Confirmation = KnownRelease | 'contradicted' | undefined
+type Confirmation = ReleaseState | 'contradicted' | undefined
 
-export interface ReleaseChecksParts extends ReleaseFetchParts {
+export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
   /** Counts the checks that clients wait for. */
-  readonly clientWork?: ClientWork
-  readonly fleet: FleetReleases
+  readonly clientWork?: ClientFetchTracker
+  readonly fleet: FleetReleaseSync
   readonly log: Log
 }
 
 /** Queries origins for releases, once for all callers. Records the responses, and caches each release's last result. */
-export class ReleaseChecks {
-  readonly #parts: ReleaseChecksParts
+export class ReleaseRevalidator {
+  readonly #parts: ReleaseRevalidatorParts
   readonly #recorder: ReleaseRecorder
-  readonly #flights: SingleFlight<ReleaseCheck>
+  readonly #flights: SingleFlight<ReleaseCheckResult>
   readonly #confirmations: SingleFlight<Confirmation>
   /** Fetches of the metadata that the first response did not need. */
   readonly #deferredFetches = new SingleFlight<void>()
@@ -67,10 +67,10 @@ export class ReleaseChecks {
   readonly #originLimits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
   /** The deferred fetches that are running, not those that are queued. */
   readonly #running = new Map<string, Promise<unknown>>()
-  readonly #checks = new LRUCache<string, ReleaseCheck>({ max: 1_000 })
+  readonly #checks = new LRUCache<string, ReleaseCheckResult>({ max: 1_000 })
   readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 1_000 })
 
-  constructor(parts: ReleaseChecksParts, recorder: ReleaseRecorder) {
+  constructor(parts: ReleaseRevalidatorParts, recorder: ReleaseRecorder) {
     this.#parts = parts
     this.#recorder = recorder
     parts.providerStore.onForgotten = (id) => this.forget(id)
@@ -79,12 +79,12 @@ export class ReleaseChecks {
   }
 
   /** The last check since the start. Does not query the origin. */
-  find(id: ReleaseId): ReleaseCheck | undefined {
+  find(id: ReleaseId): ReleaseCheckResult | undefined {
     return this.#checks.get(formatReleaseName(id))
   }
 
   /** Like `find`, also with the last failure. */
-  getLastCheck(id: ReleaseId): RememberedCheck {
+  getLastCheck(id: ReleaseId): LastReleaseCheck {
     const name = formatReleaseName(id)
     return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
   }
@@ -107,7 +107,7 @@ export class ReleaseChecks {
   async refetch(
     id: ReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
-  ): Promise<ReleaseCheck> {
+  ): Promise<ReleaseCheckResult> {
     const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
     const { done } = this.#flights.run(key, (_, abandoned) =>
       this.#fetch(id, { hops, documents: 'all', abandoned }, { replace }),
@@ -116,7 +116,10 @@ export class ReleaseChecks {
   }
 
   /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
-  startCheck(id: ReleaseId, { call, documents }: { call: Call; documents: 'needed' | 'all' }): Flight<ReleaseCheck> {
+  startCheck(
+    id: ReleaseId,
+    { call, documents }: { call: RequestContext; documents: 'needed' | 'all' },
+  ): InFlightWork<ReleaseCheckResult> {
     const name = formatReleaseName(id)
     return this.#flights.run(
       documents === 'all' ? `${name} (all)` : name,
@@ -126,39 +129,39 @@ export class ReleaseChecks {
   }
 
   /** Fetches and records the metadata of a package that is known only by its digest, or joins a running fetch. */
-  async fetchPackageMetadata(id: PackageId, call: Call): Promise<KnownRelease> {
+  async fetchPackageMetadata(id: PackageId, call: RequestContext): Promise<ReleaseState> {
     const { hops, deadline, cancelSignal } = call
     const running = this.#running.get(formatReleaseName(id))
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
     const { release } = await this.#parts.providerStore.find(id)
-    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return knownRelease(release)
-    const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheck> => {
+    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return toReleaseState(release)
+    const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheckResult> => {
       const request = { cached: await this.#parts.providerStore.find(id), hops, abandoned }
-      const first = await fetchPackage(id, { ...request, checksums: 'stored' }, this.#parts)
+      const first = await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'stored' }, this.#parts)
       // The release may have new files or a new key.
       const { listed, offered } =
         first.offered.refused.length > 0
-          ? await fetchPackage(id, { ...request, checksums: 'current' }, this.#parts)
+          ? await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'current' }, this.#parts)
           : first
-      const problem = problemsOf(offered, id).get(formatPlatform(id.platform))
+      const problem = getErrorsByPlatform(offered, id).get(formatPlatform(id.platform))
       if (problem !== undefined) throw problem
       const accepted = await this.#recorder.accept(id.address, listed, offered)
       return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
     }
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
-    if (ageMs > PATIENCE_MS) {
+    if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
       const again = this.startCheck(id, { call, documents: 'all' })
-      return (await waitFor(again.done, deadline.signal, awaited(id))).known
+      return (await awaitOriginOrTimeout(again.done, deadline.signal, toOriginFetchTarget(id))).known
     }
-    return (await waitFor(done, deadline.signal, awaited(id))).known
+    return (await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id))).known
   }
 
   /**
    * Replaces a package's derived metadata with the origin's own, unless the origin is slow or down.
    * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and the full check then times out
    */
-  async confirm(id: PackageId, call: Call): Promise<KnownRelease | undefined> {
+  async confirm(id: PackageId, call: RequestContext): Promise<ReleaseState | undefined> {
     const { done, ageMs } = this.#confirmations.run(
       formatPackageName(id),
       (_, abandoned) => this.#confirm(id, { hops: call.hops, abandoned }),
@@ -168,20 +171,29 @@ export class ReleaseChecks {
     const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
     if (known !== 'contradicted') return known
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
-    return (await waitFor(this.startCheck(id, { call, documents: 'all' }).done, call.deadline.signal, awaited(id)))
-      .known
+    return (
+      await awaitOriginOrTimeout(
+        this.startCheck(id, { call, documents: 'all' }).done,
+        call.deadline.signal,
+        toOriginFetchTarget(id),
+      )
+    ).known
   }
 
-  async #confirm(id: PackageId, request: Omit<ReleaseQuestion, 'documents'>): Promise<Confirmation> {
+  async #confirm(id: PackageId, request: Omit<ReleaseFetchRequest, 'documents'>): Promise<Confirmation> {
     const cached = await this.#parts.providerStore.find(id)
-    const { listed, offered } = await fetchPackage(id, { ...request, cached, checksums: 'stored' }, this.#parts)
+    const { listed, offered } = await fetchAndVerifyPackageMetadata(
+      id,
+      { ...request, cached, checksums: 'stored' },
+      this.#parts,
+    )
     if (offered.absent.length + offered.refused.length > 0) return 'contradicted'
     if (offered.packages.length === 0) return undefined
     const accepted = await this.#recorder.accept(id.address, listed, offered)
     // Replacing derived metadata is not a check of the release.
     const last = accepted.changed || accepted.unsaved ? undefined : this.find(id)
     if (last === undefined) return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at }).known
-    return this.#cacheResult(id, { ...last, known: knownRelease(accepted.known.release, last.known) }).known
+    return this.#cacheResult(id, { ...last, known: toReleaseState(accepted.known.release, last.known) }).known
   }
 
   /** Fetches, in the background, the metadata that the first response did not need and that cannot be derived. */
@@ -205,7 +217,7 @@ export class ReleaseChecks {
   }
 
   /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
-  async #check(id: ReleaseId, request: ReleaseQuestion): Promise<ReleaseCheck> {
+  async #check(id: ReleaseId, request: ReleaseFetchRequest): Promise<ReleaseCheckResult> {
     const name = formatReleaseName(id)
     const { now, log, providerStore } = this.#parts
     try {
@@ -215,10 +227,10 @@ export class ReleaseChecks {
       this.#failures.set(name, { at: now(), error })
       const cached = await providerStore.find(id)
       const before = this.#checks.get(name)
-      const known = cached.release === undefined ? before?.known : knownRelease(cached.release, before?.known)
-      if (known === undefined || isEmpty(known)) throw error
+      const known = cached.release === undefined ? before?.known : toReleaseState(cached.release, before?.known)
+      if (known === undefined || hasNoPackages(known)) throw error
       // A version that was withdrawn before anyone installed it is not kept alive by its release record.
-      if (isNotFound(error) && cached.frozen === undefined) throw error
+      if (isNotFoundError(error) && cached.frozen === undefined) throw error
       log.warn({ release: name, err: error }, 'an origin could not confirm a release; the cached one is served')
       const confirmedAt = before?.confirmedAt ?? Date.parse(known.release.recordedAt)
       return this.#cacheResult(id, { known, at: now(), failure: error, confirmedAt })
@@ -226,10 +238,10 @@ export class ReleaseChecks {
   }
 
   /** Fetches, authenticates and records the origin's current release. */
-  async #fetch(id: ReleaseId, request: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
+  async #fetch(id: ReleaseId, request: ReleaseFetchRequest, { replace = false } = {}): Promise<ReleaseCheckResult> {
     const cached = await this.#parts.providerStore.find(id)
     const comparedAt = this.find(id)?.comparedAt ?? 0
-    const fetched = await fetchRelease(id, { ...request, cached, comparedAt }, this.#parts)
+    const fetched = await fetchAndVerifyRelease(id, { ...request, cached, comparedAt }, this.#parts)
     // An abandoned response may lack parts that the origin would have given.
     request.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
@@ -237,7 +249,7 @@ export class ReleaseChecks {
       if ((await this.#parts.providerStore.find(id)).release === undefined) return await this.#fetch(id, request)
       const at = this.#parts.now()
       return this.#cacheResult(id, {
-        known: knownRelease(fetched.unchanged),
+        known: toReleaseState(fetched.unchanged),
         at,
         confirmedAt: at,
         comparedAt: fetched.comparedAt,
@@ -250,7 +262,7 @@ export class ReleaseChecks {
     return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
   }
 
-  #cacheResult(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {
+  #cacheResult(id: ReleaseId, check: ReleaseCheckResult): ReleaseCheckResult {
     this.#checks.set(formatReleaseName(id), check)
     if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
@@ -259,6 +271,6 @@ export class ReleaseChecks {
   }
 }
 
-export function awaited(id: ReleaseId): OriginWork {
+export function toOriginFetchTarget(id: ReleaseId): OriginFetchTarget {
   return { name: formatReleaseName(id), hostname: id.address.hostname }
 }

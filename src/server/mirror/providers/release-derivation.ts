@@ -1,13 +1,13 @@
-import { parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../terraform/protocol/download-document.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { PublishedPlatform } from '../../../terraform/protocol/release-claim.ts'
-import { type AuthenticatedRelease, hashesFor } from '../../../terraform/verify/authenticate-release.ts'
+import { type AuthenticatedRelease, dropContradictingHashes } from '../../../terraform/verify/authenticate-release.ts'
 
 /**
  * Completes a release from one platform's metadata. The other platforms differ only in their URL, and in the file name
  * and digest from the verified SHA256SUMS. If the URLs cannot be predicted, the release is returned unchanged.
  */
-export function deriveDocuments(offered: AuthenticatedRelease): AuthenticatedRelease {
+export function deriveOtherPlatformMetadata(offered: AuthenticatedRelease): AuthenticatedRelease {
   const sample = offered.packages[0]?.published
   if (sample === undefined || !hasPredictableUrl(sample)) return offered
   const packages = [...offered.packages]
@@ -16,9 +16,14 @@ export function deriveDocuments(offered: AuthenticatedRelease): AuthenticatedRel
     if (inferred?.filename !== adapt(sample.filename)) return offered
     const { filename, digest, authentication } = inferred
     const own = { ...platform, filename, shasum: digest, download_url: adapt(sample.archiveUrl) }
-    const parsed = parseDownloadDocument({ ...sample.document, ...own }, { documentUrl: sample.documentUrl, platform })
+    const parsed = parseDownloadMetadata({ ...sample.document, ...own }, { documentUrl: sample.documentUrl, platform })
     const published = { ...sample, ...parsed, derived: true } as const
-    packages.push({ published, digest, authentication, statedHashes: hashesFor(digest, parsed.statedHashes) })
+    packages.push({
+      published,
+      digest,
+      authentication,
+      statedHashes: dropContradictingHashes(digest, parsed.statedHashes),
+    })
   }
   return { ...offered, packages, unanswered: [] }
 }

@@ -3,11 +3,11 @@ import type { Deadline } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import type { ProviderUpstream, ReleaseQuery } from '../../upstream/provider-upstream.ts'
+import type { ProviderReleaseQuery, ProviderUpstream } from '../../upstream/provider-upstream.ts'
 
 /** If the origin publishes a release while it is being fetched, all of it is fetched again, up to this many times. */
 const MAX_ATTEMPTS = 3
@@ -19,24 +19,24 @@ const RESERVE_MS = 2_000
 const HEDGE_MS = 2_500
 const MAX_HEDGES = 3
 
-export interface DocumentsRequest {
+export interface PlatformMetadataRequest {
   readonly upstream: ProviderUpstream
   readonly address: ProviderAddress
-  readonly listed: ListedVersion
+  readonly listed: ListedProviderVersion
   /** Once this aborts, one complete platform is enough. */
   readonly softDeadline: AbortSignal
   readonly deadline: Deadline
   readonly signal: AbortSignal
   readonly hops: readonly string[]
-  readonly authenticate: (unverified: ReleaseClaim) => Promise<AuthenticatedRelease>
+  readonly authenticate: (unverified: UnverifiedRelease) => Promise<AuthenticatedRelease>
 }
 
 /**
  * Fetches one platform's metadata, and returns undefined unless it reveals the digests of all platforms. If the origin
  * is slow, other platforms are requested too, because a single request may hang.
  */
-export async function fetchAnyDocument(
-  request: DocumentsRequest,
+export async function fetchReleaseViaOnePlatform(
+  request: PlatformMetadataRequest,
   platforms: readonly Platform[],
 ): Promise<AuthenticatedRelease | undefined> {
   const finished = new AbortController()
@@ -45,7 +45,7 @@ export async function fetchAnyDocument(
   try {
     for (const platform of byPopularity(platforms).slice(0, MAX_HEDGES)) {
       const deferred = platforms.filter((other) => !isSamePlatform(other, platform))
-      responses.push(fetchDocuments({ ...request, signal }, [platform], { deferred }))
+      responses.push(fetchPlatformMetadata({ ...request, signal }, [platform], { deferred }))
       const late = sleep(HEDGE_MS, 'late' as const, { signal, ref: false })
       const first = await Promise.race([...responses, late.catch(() => undefined)])
       if (first !== 'late') return first && coversAllPlatforms(first, platforms) ? first : undefined
@@ -82,14 +82,16 @@ const ARCHIVE_NAME = /_([a-z0-9]+_[a-z0-9]+)\.zip$/
  * If the metadata, SHA256SUMS and signature seem to come from two different releases, all are fetched again, unless the
  * checksums are `stored` ones.
  */
-export async function fetchDocuments(
-  { upstream, address, listed, softDeadline, deadline, signal, hops, authenticate }: DocumentsRequest,
+export async function fetchPlatformMetadata(
+  { upstream, address, listed, softDeadline, deadline, signal, hops, authenticate }: PlatformMetadataRequest,
   platforms: readonly Platform[],
   {
     includeUnlistedPlatforms = false,
     deferred = [],
     stored,
-  }: Partial<Pick<ReleaseQuery, 'includeUnlistedPlatforms' | 'stored'>> & { deferred?: readonly Platform[] } = {},
+  }: Partial<Pick<ProviderReleaseQuery, 'includeUnlistedPlatforms' | 'stored'>> & {
+    deferred?: readonly Platform[]
+  } = {},
 ): Promise<AuthenticatedRelease> {
   const { spelling } = listed
   const later = deferred.map((platform) => createDeferredPlatform({ address, version: listed.version, platform }))
@@ -106,7 +108,7 @@ export async function fetchDocuments(
   }
 }
 
-function createDeferredPlatform(id: PackageId): PlatformClaim {
+function createDeferredPlatform(id: PackageId): PlatformFetchResult {
   const { hostname: host } = id.address
   const message = `${formatPackageName(id)}: its metadata was not fetched yet`
   const error = new MirrorError('UPSTREAM_TIMEOUT', message, { host })

@@ -1,46 +1,51 @@
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramAt, type Program } from '../../../terraform/protocol/programs.ts'
-import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { ReleaseClaim, SigningKey } from '../../../terraform/protocol/release-claim.ts'
+import { findProgramByHost, type MirroredProgram } from '../../../terraform/protocol/programs.ts'
+import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { SigningKey, UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
 import {
   type AuthenticatedRelease,
   authenticateRelease,
   type VerificationRules,
 } from '../../../terraform/verify/authenticate-release.ts'
-import { bindClaim } from '../../../terraform/verify/program-keys.ts'
+import { enforceProgramKeysAndNames } from '../../../terraform/verify/program-keys.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { FreshnessFor } from '../freshness.ts'
-import { notCached, type UpstreamFor } from '../upstreams.ts'
-import type { CachedProviders } from './cached-providers.ts'
-import type { ProviderLists } from './provider-lists.ts'
-import type { CachedVersion } from './provider-records.ts'
-import { deriveDocuments } from './release-derivation.ts'
-import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform } from './release-documents.ts'
-import { isSameEvidence } from './release-growth.ts'
-import { checksumsOf, type Release } from './release-record.ts'
+import type { FreshnessLookup } from '../freshness.ts'
+import { notCachedError, type ProviderUpstreamLookup } from '../upstreams.ts'
+import type { ProviderStore } from './cached-providers.ts'
+import type { ProviderVersionLists } from './provider-lists.ts'
+import type { ProviderVersionRecords } from './provider-records.ts'
+import { deriveOtherPlatformMetadata } from './release-derivation.ts'
+import {
+  fetchPlatformMetadata,
+  fetchReleaseViaOnePlatform,
+  isSamePlatform,
+  type PlatformMetadataRequest,
+} from './release-documents.ts'
+import { matchesRecordedPackage } from './release-growth.ts'
+import { getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
 
 /** After this time, clients get the platforms whose metadata has arrived, and those that the checksums name. */
-export const PATIENCE_MS = 6_500
+export const PLATFORM_METADATA_MAX_WAIT_MS = 6_500
 /** With more platforms than this, not all of their metadata is fetched before the first response. */
 const MAX_EAGER_PLATFORMS = 4
 
 export interface ReleaseFetchParts {
-  readonly providerStore: CachedProviders
-  readonly lists: Pick<ProviderLists, 'getVersion' | 'peek'>
+  readonly providerStore: ProviderStore
+  readonly lists: Pick<ProviderVersionLists, 'getVersion' | 'peek'>
   readonly blobs: BlobStore
-  readonly upstreamFor: UpstreamFor
+  readonly upstreamFor: ProviderUpstreamLookup
   readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
-  readonly programKeys: (program: Program) => SigningKey
-  readonly freshness: FreshnessFor
+  readonly programKeys: (program: MirroredProgram) => SigningKey
+  readonly freshness: FreshnessLookup
   readonly shutdown: AbortSignal
   readonly now: () => number
 }
 
-export interface ReleaseQuestion {
+export interface ReleaseFetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   /**
@@ -56,8 +61,8 @@ export interface ReleaseQuestion {
 
 /** Either the unchanged release, or authenticated metadata that is not accepted yet. */
 type FetchedRelease =
-  | { readonly unchanged: Release; readonly comparedAt: number }
-  | { readonly unchanged?: undefined; readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }
+  | { readonly unchanged: ReleaseRecord; readonly comparedAt: number }
+  | { readonly unchanged?: undefined; readonly listed: ListedProviderVersion; readonly offered: AuthenticatedRelease }
 
 /**
  * Fetches and authenticates a version's list entry, download metadata, SHA256SUMS and signature. Writes nothing.
@@ -67,32 +72,38 @@ type FetchedRelease =
  * @throws MirrorError `NOT_CACHED` if sealed; `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`,
  *   `UPSTREAM_*`
  */
-export async function fetchRelease(
+export async function fetchAndVerifyRelease(
   id: ReleaseId,
-  { cached, comparedAt, documents, ...options }: ReleaseQuestion & { cached: CachedVersion; comparedAt: number },
+  {
+    cached,
+    comparedAt,
+    documents,
+    ...options
+  }: ReleaseFetchRequest & { cached: ProviderVersionRecords; comparedAt: number },
   parts: ReleaseFetchParts,
 ): Promise<FetchedRelease> {
-  const maxWaitMs = documents === 'later' ? parts.freshness().refreshForMs : PATIENCE_MS
+  const maxWaitMs = documents === 'later' ? parts.freshness().refreshForMs : PLATFORM_METADATA_MAX_WAIT_MS
   const request = await createMetadataRequest(id, { ...options, maxWaitMs }, parts)
   const { listed } = request
   // The checksums of a program are all that there is to fetch.
-  if (findProgramAt(id.address.hostname))
-    return { listed, offered: await fetchDocuments(request, [], { includeUnlistedPlatforms: true }) }
+  if (findProgramByHost(id.address.hostname))
+    return { listed, offered: await fetchPlatformMetadata(request, [], { includeUnlistedPlatforms: true }) }
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
     if (await isListEnough(request, comparedAt, parts)) return { unchanged: probe.release, comparedAt }
-    const response = await fetchDocuments(request, [probe.platform])
+    const response = await fetchPlatformMetadata(request, [probe.platform])
     if (matchesRecord(response, probe.release)) return { unchanged: probe.release, comparedAt: parts.now() }
   } else if (documents === 'needed' && platforms.length > MAX_EAGER_PLATFORMS) {
-    const offered = await fetchAnyDocument(request, platforms)
-    if (offered !== undefined) return { listed, offered: cached.release ? offered : deriveDocuments(offered) }
+    const offered = await fetchReleaseViaOnePlatform(request, platforms)
+    if (offered !== undefined)
+      return { listed, offered: cached.release ? offered : deriveOtherPlatformMetadata(offered) }
   }
-  return { listed, offered: await fetchDocuments(request, platforms, { includeUnlistedPlatforms: true }) }
+  return { listed, offered: await fetchPlatformMetadata(request, platforms, { includeUnlistedPlatforms: true }) }
 }
 
-interface PackageFetchRequest extends Omit<ReleaseQuestion, 'documents'> {
-  readonly cached: CachedVersion
+interface PackageFetchRequest extends Omit<ReleaseFetchRequest, 'documents'> {
+  readonly cached: ProviderVersionRecords
   /** Which SHA256SUMS and signature authenticate the metadata. */
   readonly checksums: 'stored' | 'current'
 }
@@ -101,61 +112,61 @@ interface PackageFetchRequest extends Omit<ReleaseQuestion, 'documents'> {
  * Fetches and authenticates the metadata of one platform. Writes nothing.
  * @throws the same errors as `fetchAndVerifyRelease`
  */
-export async function fetchPackage(
+export async function fetchAndVerifyPackageMetadata(
   { platform, ...id }: PackageId,
   { cached, checksums, ...options }: PackageFetchRequest,
   parts: ReleaseFetchParts,
-): Promise<{ readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }> {
-  const request = await createMetadataRequest(id, { ...options, maxWaitMs: PATIENCE_MS }, parts)
+): Promise<{ readonly listed: ListedProviderVersion; readonly offered: AuthenticatedRelease }> {
+  const request = await createMetadataRequest(id, { ...options, maxWaitMs: PLATFORM_METADATA_MAX_WAIT_MS }, parts)
   const { listed } = request
   const others = unionOfPlatforms(listed.platforms, cached.release).filter((other) => !isSamePlatform(other, platform))
   if (checksums === 'current')
-    return { listed, offered: await fetchDocuments(request, [platform], { deferred: others }) }
+    return { listed, offered: await fetchPlatformMetadata(request, [platform], { deferred: others }) }
   const [sample] = Object.values(cached.release?.platforms ?? {})
-  const { sums, signature } = sample ? checksumsOf(sample) : {}
+  const { sums, signature } = sample ? getChecksumFileDigests(sample) : {}
   const stored = {
     sums: sums && (await parts.blobs.read(sums)),
     signature: signature && (await parts.blobs.read(signature)),
   }
-  return { listed, offered: await fetchDocuments(request, [platform], { deferred: others, stored }) }
+  return { listed, offered: await fetchPlatformMetadata(request, [platform], { deferred: others, stored }) }
 }
 
 async function createMetadataRequest(
   id: ReleaseId,
-  { hops, abandoned, maxWaitMs }: Omit<ReleaseQuestion, 'documents'> & { readonly maxWaitMs: number },
+  { hops, abandoned, maxWaitMs }: Omit<ReleaseFetchRequest, 'documents'> & { readonly maxWaitMs: number },
   parts: ReleaseFetchParts,
-): Promise<DocumentsRequest> {
+): Promise<PlatformMetadataRequest> {
   const { address, version } = id
   const upstream = parts.upstreamFor(address.hostname)
-  if (upstream === undefined) throw notCached(formatReleaseName(id))
+  if (upstream === undefined) throw notCachedError(formatReleaseName(id))
   const deadline = createDeadline(parts.freshness().refreshForMs)
   const softDeadline = AbortSignal.timeout(maxWaitMs)
   const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
   // The URLs of a program follow from its version, so an outage of the list does not matter.
-  const listed = findProgramAt(address.hostname)
+  const listed = findProgramByHost(address.hostname)
     ? { version, spelling: version, protocols: [], platforms: [] }
     : await parts.lists.getVersion(id, { deadline, hops, cancelSignal: abandoned })
-  const authenticate = (unverified: ReleaseClaim) => authenticateClaim(id, unverified, parts)
+  const authenticate = (unverified: UnverifiedRelease) => verifyReleaseByOriginRules(id, unverified, parts)
   return { upstream, address, listed, softDeadline, deadline, signal, hops, authenticate }
 }
 
 /** Verification failures are returned as part of the result. */
-export async function authenticateClaim(
+export async function verifyReleaseByOriginRules(
   { address, version }: ReleaseId,
-  unverified: ReleaseClaim,
+  unverified: UnverifiedRelease,
   { providerStore, rulesFor, programKeys, now }: ReleaseFetchParts,
 ): Promise<AuthenticatedRelease> {
   const rules = { ...rulesFor(address.hostname), everSigned: (await providerStore.findTrust(address)) !== undefined }
-  const program = findProgramAt(address.hostname)
-  const bound = program ? bindClaim(unverified, program, version, programKeys(program)) : unverified
+  const program = findProgramByHost(address.hostname)
+  const bound = program ? enforceProgramKeysAndNames(unverified, program, version, programKeys(program)) : unverified
   return authenticateRelease(bound, rules, new Date(now()))
 }
 
 /** One platform that stands for a whole release: frozen, complete, and with nothing new in the origin's list. */
 function findProbe(
-  { release, frozen, archives }: CachedVersion,
-  listed: ListedVersion,
-): { readonly release: Release; readonly platform: Platform } | undefined {
+  { release, frozen, archives }: ProviderVersionRecords,
+  listed: ListedProviderVersion,
+): { readonly release: ReleaseRecord; readonly platform: Platform } | undefined {
   if (release === undefined || frozen === undefined || !release.complete) return undefined
   if (listed.platforms.some((platform) => release.platforms[formatPlatform(platform)] === undefined)) return undefined
   const name = [...archives.keys(), ...Object.keys(release.platforms)].find((known) => known in release.platforms)
@@ -163,20 +174,24 @@ function findProbe(
 }
 
 /** Only a fresh list that names platforms shows that the origin is up, and that a release has not grown. */
-async function isListEnough({ address, listed }: DocumentsRequest, comparedAt: number, parts: ReleaseFetchParts) {
+async function isListEnough(
+  { address, listed }: PlatformMetadataRequest,
+  comparedAt: number,
+  parts: ReleaseFetchParts,
+) {
   const { freshForMs, releasesForMs = 0 } = parts.freshness(address.hostname)
-  if (listed.platforms.length === 0 || !isYoung(parts.now() - comparedAt, releasesForMs)) return false
+  if (listed.platforms.length === 0 || !isFresh(parts.now() - comparedAt, releasesForMs)) return false
   const { found, failure } = await parts.lists.peek(address)
-  return failure === undefined && isYoung(parts.now() - (found?.at ?? 0), freshForMs)
+  return failure === undefined && isFresh(parts.now() - (found?.at ?? 0), freshForMs)
 }
 
-function matchesRecord({ packages }: AuthenticatedRelease, { platforms }: Release): boolean {
+function matchesRecord({ packages }: AuthenticatedRelease, { platforms }: ReleaseRecord): boolean {
   const isKnown = (offered: (typeof packages)[number]): boolean =>
-    isSameEvidence(platforms[formatPlatform(offered.published.platform)], offered)
+    matchesRecordedPackage(platforms[formatPlatform(offered.published.platform)], offered)
   return packages.length > 0 && packages.every(isKnown)
 }
 
-function unionOfPlatforms(listed: readonly Platform[], release: Release | undefined): Platform[] {
+function unionOfPlatforms(listed: readonly Platform[], release: ReleaseRecord | undefined): Platform[] {
   const names = new Set([...listed.map(formatPlatform), ...Object.keys(release?.platforms ?? {})])
   return [...names].map(parsePlatform)
 }

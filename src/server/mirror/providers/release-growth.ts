@@ -4,22 +4,27 @@ import type { JsonValue } from '../../../base/json.ts'
 import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedPackage, AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import type { CachedVersion } from './provider-records.ts'
-import { allChecksums, checksumsOf, type Release, type ReleasePackage } from './release-record.ts'
+import type { ProviderVersionRecords } from './provider-records.ts'
+import {
+  getAllChecksumFileDigests,
+  getChecksumFileDigests,
+  type ReleasePackage,
+  type ReleaseRecord,
+} from './release-record.ts'
 
 /** A record keeps this many outdated checksum files, for clients that read metadata before the release changed. */
-export const MAX_OUTDATED = 32
+export const MAX_OUTDATED_CHECKSUM_FILES = 32
 
 /** An authenticated release that may become the record of its version. */
-export interface Candidate {
+export interface ProposedRelease {
   readonly id: ReleaseId
-  readonly listed: ListedVersion
+  readonly listed: ListedProviderVersion
   readonly offered: AuthenticatedRelease
   /** What is recorded of the version so far. */
-  readonly cached: CachedVersion
+  readonly cached: ProviderVersionRecords
   /** Platforms that were requested and not accepted, as `OS_ARCH`. */
   readonly missing: readonly string[]
   /** The current time, ISO 8601. */
@@ -27,16 +32,16 @@ export interface Candidate {
 }
 
 /** Files that a release record refers to, by digest. */
-export type Evidence = ReadonlyMap<Sha256, Uint8Array>
+export type VerificationFiles = ReadonlyMap<Sha256, Uint8Array>
 
 /** A release record and the files that it refers to. The files must be stored first. */
-export interface ReleaseWithEvidence {
-  readonly release: Release
-  readonly evidence: Evidence
+export interface ReleaseWithVerificationFiles {
+  readonly release: ReleaseRecord
+  readonly evidence: VerificationFiles
 }
 
 /** A known file that the origin changed. */
-export interface ChangedFile {
+export interface ChangedReleaseFile {
   readonly filename: string
   /** The digest of the file as it is known here. */
   readonly held: Sha256
@@ -45,12 +50,12 @@ export interface ChangedFile {
 }
 
 /** Every known file that a candidate changes or drops. */
-export function findChangedFiles({ cached, offered }: Candidate): ChangedFile[] {
+export function findChangedReleaseFiles({ cached, offered }: ProposedRelease): ChangedReleaseFile[] {
   const files = offeredFiles(offered)
   // Only a complete response can drop a file. Otherwise the file may be in a SHA256SUMS that was not fetched.
   const { filenames, refused, unanswered } = offered
   const isComplete = filenames.size > 0 && refused.length === 0 && unanswered.length === 0
-  const changed = new Map<string, ChangedFile>()
+  const changed = new Map<string, ChangedReleaseFile>()
   // Archives count too, because the release record may have been damaged.
   for (const { filename, digest } of [...(cached.release?.files ?? []), ...cached.archives.values()]) {
     const now = files.get(filename)
@@ -61,7 +66,7 @@ export function findChangedFiles({ cached, offered }: Candidate): ChangedFile[] 
 }
 
 /** The error for a changed file. It names both digests. */
-export function releaseChanged(id: ReleaseId, changed: ChangedFile): MirrorError<'RELEASE_CHANGED'> {
+export function releaseChangedError(id: ReleaseId, changed: ChangedReleaseFile): MirrorError<'RELEASE_CHANGED'> {
   const { filename, held, offered = 'not listed' } = changed
   const message = `${formatReleaseName(id)} was republished with different content: ${filename} was ${held}, and is now ${offered}`
   const { version } = id
@@ -70,11 +75,11 @@ export function releaseChanged(id: ReleaseId, changed: ChangedFile): MirrorError
 }
 
 /** The record for a candidate: the previous one with what is new, or a new generation if files changed. */
-export function createRelease(candidate: Candidate): ReleaseWithEvidence {
+export function buildReleaseRecord(candidate: ProposedRelease): ReleaseWithVerificationFiles {
   const { id, offered, cached, listed, at, missing } = candidate
   const previous = cached.release
   const evidence = new Map(offered.evidence)
-  const isUnchanged = findChangedFiles(candidate).length === 0
+  const isUnchanged = findChangedReleaseFiles(candidate).length === 0
   const grown = isUnchanged ? previous : undefined
   const platforms: Record<string, ReleasePackage> = { ...grown?.platforms }
   for (const each of offered.packages) {
@@ -88,12 +93,12 @@ export function createRelease(candidate: Candidate): ReleaseWithEvidence {
   }
   const files = new Map(grown?.files.map(({ filename, digest }) => [filename, digest]))
   for (const [filename, digest] of offeredFiles(offered)) files.set(filename, digest)
-  const release: Release = {
+  const release: ReleaseRecord = {
     format: 1,
     address: formatProviderAddress(id.address),
     version: id.version,
     spelling: listed.spelling,
-    generation: isUnchanged ? Math.max(1, lastGeneration(cached)) : lastGeneration(cached) + 1,
+    generation: isUnchanged ? Math.max(1, getLatestReleaseGeneration(cached)) : getLatestReleaseGeneration(cached) + 1,
     firstSeenAt: grown?.firstSeenAt ?? at,
     recordedAt: at,
     complete: missing.every((name) => platforms[name] !== undefined),
@@ -106,29 +111,29 @@ export function createRelease(candidate: Candidate): ReleaseWithEvidence {
 }
 
 /** Checks all records of the version, because the release record may have been lost. 0 if there are none. */
-export function lastGeneration({ release, frozen, archives }: CachedVersion): number {
+export function getLatestReleaseGeneration({ release, frozen, archives }: ProviderVersionRecords): number {
   const generations = [...archives.values()].map(({ generation }) => generation)
   return Math.max(release?.generation ?? 0, frozen?.generation ?? 0, ...generations)
 }
 
-function outdatedChecksums(previous: Release | undefined, next: Release): Sha256[] {
+function outdatedChecksums(previous: ReleaseRecord | undefined, next: ReleaseRecord): Sha256[] {
   if (previous === undefined) return []
-  const current = allChecksums(next)
-  const before = new Set([...(previous.outdatedChecksums ?? []), ...allChecksums(previous)])
-  return [...before].filter((digest) => !current.has(digest)).slice(-MAX_OUTDATED)
+  const current = getAllChecksumFileDigests(next)
+  const before = new Set([...(previous.outdatedChecksums ?? []), ...getAllChecksumFileDigests(previous)])
+  return [...before].filter((digest) => !current.has(digest)).slice(-MAX_OUTDATED_CHECKSUM_FILES)
 }
 
 /**
  * True if a platform's metadata and verification files are already recorded. URLs are not compared, because signed URLs
  * differ in every response.
  */
-export function isSameEvidence(recorded: ReleasePackage | undefined, offered: AuthenticatedPackage): boolean {
+export function matchesRecordedPackage(recorded: ReleasePackage | undefined, offered: AuthenticatedPackage): boolean {
   if (recorded === undefined) return false
   const now = keepSignature(createPackage(offered, new Map()), recorded)
   const comparable = (each: ReleasePackage): string => {
     const { authentication, signingKeys, packages, protocols } = each
     const { digest, rule } = authentication
-    return JSON.stringify([digest, rule, checksumsOf(each), signingKeys, packages, protocols])
+    return JSON.stringify([digest, rule, getChecksumFileDigests(each), signingKeys, packages, protocols])
   }
   return comparable(recorded) === comparable(now)
 }
@@ -136,15 +141,15 @@ export function isSameEvidence(recorded: ReleasePackage | undefined, offered: Au
 /** An unsigned release is accepted without its signature file, so keep the earlier file if it is missing now. */
 function keepSignature(now: ReleasePackage, recorded: ReleasePackage | undefined): ReleasePackage {
   if (recorded === undefined || now.authentication.rule !== 'unsigned-checksums') return now
-  const before = checksumsOf(recorded)
-  const current = checksumsOf(now)
+  const before = getChecksumFileDigests(recorded)
+  const current = getChecksumFileDigests(now)
   if (current.signature !== undefined || before.sums !== current.sums || before.signature === undefined) return now
   return { ...now, authentication: { ...now.authentication, signature: before.signature } }
 }
 
 /** True if recording `next` over `previous` would change nothing but the time. */
-export function isSameRelease(previous: Release | undefined, next: Release): boolean {
-  const comparable = (release: Release | undefined): string => JSON.stringify({ ...release, recordedAt: '' })
+export function isSameReleaseRecord(previous: ReleaseRecord | undefined, next: ReleaseRecord): boolean {
+  const comparable = (release: ReleaseRecord | undefined): string => JSON.stringify({ ...release, recordedAt: '' })
   return comparable(previous) === comparable(next)
 }
 

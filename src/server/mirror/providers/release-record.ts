@@ -1,9 +1,9 @@
 import { z } from 'zod'
 import type { JsonObject } from '../../../base/json.ts'
-import type { Authentication } from '../../../terraform/protocol/authentication.ts'
+import type { PackageAuthentication } from '../../../terraform/protocol/authentication.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import { packageHash, sha256, version } from '../../cache/stored-record.ts'
+import { packageHashSchema, providerVersionSchema, storedSha256Schema } from '../../cache/stored-record.ts'
 
 /**
  * The JSON records of a release and its archives on disk. A record is always written as a whole. `format` lets a later
@@ -19,32 +19,36 @@ const signerSchema = z.object({
   weak: z.boolean(),
 })
 
-const authentication: z.ZodType<Authentication> = z.discriminatedUnion('rule', [
+const authentication: z.ZodType<PackageAuthentication> = z.discriminatedUnion('rule', [
   z.object({
     rule: z.literal('signed-checksums'),
-    digest: sha256,
-    sums: sha256,
-    signature: sha256,
+    digest: storedSha256Schema,
+    sums: storedSha256Schema,
+    signature: storedSha256Schema,
     signer: signerSchema,
   }),
   z.object({
     rule: z.literal('unsigned-checksums'),
-    digest: sha256,
-    sums: sha256,
+    digest: storedSha256Schema,
+    sums: storedSha256Schema,
     /** Also missing in records of earlier program versions; the next response of the origin adds it. */
-    signature: sha256.exactOptional(),
+    signature: storedSha256Schema.exactOptional(),
   }),
-  z.object({ rule: z.literal('stated-checksum'), digest: sha256, lockFile: z.literal(true).exactOptional() }),
+  z.object({
+    rule: z.literal('stated-checksum'),
+    digest: storedSha256Schema,
+    lockFile: z.literal(true).exactOptional(),
+  }),
 ])
 
 const jsonObjectSchema = z.record(z.string(), z.unknown()) as unknown as z.ZodType<JsonObject>
 
 const releasePackageSchema = z.object({
   filename: z.string().min(1),
-  digest: sha256,
+  digest: storedSha256Schema,
   archiveUrl: z.string(),
   protocols: z.array(z.string()),
-  statedHashes: z.array(packageHash),
+  statedHashes: z.array(packageHashSchema),
   authentication,
   /** The origin's download metadata, without `signing_keys` and `packages`, which are blobs. */
   document: jsonObjectSchema,
@@ -55,22 +59,22 @@ const releasePackageSchema = z.object({
    */
   derived: z.literal(true).exactOptional(),
   /** Blob: `signing_keys` of the metadata as JSON text, if it had any. */
-  signingKeys: sha256.optional(),
+  signingKeys: storedSha256Schema.optional(),
   /**
    * Blob: `packages` of the metadata as JSON text, if it had any. The field is unsigned, so it is recorded only if it
    * came directly from the origin.
    */
-  packages: sha256.optional(),
+  packages: storedSha256Schema.optional(),
 })
 
 /** One package of a release: what the origin published for one platform, and how it was authenticated. */
 export type ReleasePackage = z.infer<typeof releasePackageSchema>
 
 /** The authenticated metadata of one version, for all platforms. SHA256SUMS, signatures and keys are separate blobs. */
-export const Release = z.object({
+export const ReleaseRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  version,
+  version: providerVersionSchema,
   /** The version as the origin writes it. */
   spelling: z.string(),
   /** Counts the replacements of this release, from 1. */
@@ -78,47 +82,49 @@ export const Release = z.object({
   firstSeenAt: z.string(),
   recordedAt: z.string(),
   /** Every file in the accepted SHA256SUMS, including the manifest, with its digest. */
-  files: z.array(z.object({ filename: z.string(), digest: sha256 })),
+  files: z.array(z.object({ filename: z.string(), digest: storedSha256Schema })),
   /** True if every platform that was requested is in `platforms`. */
   complete: z.boolean(),
   /** By `OS_ARCH`. */
   platforms: z.record(z.string(), releasePackageSchema),
   /** Blobs: SHA256SUMS and signatures that earlier metadata of this version named, the newest last. */
-  outdatedChecksums: z.array(sha256).exactOptional(),
+  outdatedChecksums: z.array(storedSha256Schema).exactOptional(),
 })
-export type Release = z.infer<typeof Release>
+export type ReleaseRecord = z.infer<typeof ReleaseRecord>
 
 /** The blobs of a package's SHA256SUMS and its signature. */
-export interface Checksums {
+export interface ChecksumFileDigests {
   readonly sums?: Sha256
   readonly signature?: Sha256
 }
 
 /** The checksum files that a package was authenticated with. Empty if its metadata names no SHA256SUMS. */
-export function checksumsOf({ authentication }: Pick<ReleasePackage, 'authentication'>): Checksums {
+export function getChecksumFileDigests({
+  authentication,
+}: Pick<ReleasePackage, 'authentication'>): ChecksumFileDigests {
   if (authentication.rule === 'stated-checksum') return {}
   const { sums, signature } = authentication
   return signature === undefined ? { sums } : { sums, signature }
 }
 
 /** True for a blob that a release refers to, or referred to before. */
-export function namesEvidence(release: Release, digest: Sha256): boolean {
-  return evidenceOf(release).has(digest)
+export function referencesVerificationFile(release: ReleaseRecord, digest: Sha256): boolean {
+  return getVerificationFileDigests(release).has(digest)
 }
 
 /** Every blob that a release refers to, or referred to before. */
-export function evidenceOf(release: Release): Set<Sha256> {
+export function getVerificationFileDigests(release: ReleaseRecord): Set<Sha256> {
   const { platforms, outdatedChecksums = [] } = release
   const documents = Object.values(platforms).flatMap(({ signingKeys, packages }) => [signingKeys, packages])
   const named = documents.filter((digest) => digest !== undefined)
-  return new Set([...named, ...allChecksums(release), ...outdatedChecksums])
+  return new Set([...named, ...getAllChecksumFileDigests(release), ...outdatedChecksums])
 }
 
 /** Every SHA256SUMS and signature that the metadata of a release names. */
-export function allChecksums(release: Release): Set<Sha256> {
+export function getAllChecksumFileDigests(release: ReleaseRecord): Set<Sha256> {
   return new Set(
     Object.values(release.platforms)
-      .flatMap((platform) => Object.values(checksumsOf(platform)))
+      .flatMap((platform) => Object.values(getChecksumFileDigests(platform)))
       .filter((digest) => digest !== undefined),
   )
 }
@@ -127,10 +133,10 @@ export function allChecksums(release: Release): Set<Sha256> {
 export const ArchiveRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  version,
+  version: providerVersionSchema,
   platform: z.string(),
   filename: z.string(),
-  digest: sha256,
+  digest: storedSha256Schema,
   size: z.number().int().nonnegative(),
   generation: z.number().int().positive(),
   authentication,
@@ -141,23 +147,27 @@ export const ArchiveRecord = z.object({
 export type ArchiveRecord = z.infer<typeof ArchiveRecord>
 
 /** Written before the first archive of a version is recorded; from then on no known file of the version may change. */
-export const FreezeRecord = z.object({ format: z.literal(1), generation: z.number(), pinnedAt: z.string() })
-export type FreezeRecord = z.infer<typeof FreezeRecord>
+export const VersionFreezeRecord = z.object({ format: z.literal(1), generation: z.number(), pinnedAt: z.string() })
+export type VersionFreezeRecord = z.infer<typeof VersionFreezeRecord>
 
 /** Written before the first signed release of a provider is recorded; from then on unsigned ones are rejected. */
-export const TrustRecord = z.object({
+export const ProviderTrustRecord = z.object({
   format: z.literal(1),
   signedSince: z.string(),
-  version,
+  version: providerVersionSchema,
   keyId: z.string(),
   fingerprint: z.string(),
 })
-export type TrustRecord = z.infer<typeof TrustRecord>
+export type ProviderTrustRecord = z.infer<typeof ProviderTrustRecord>
 
 /** The `h1:` hashes of an archive, computed from its bytes; empty with a reason where there is none. */
-export const HashRecord = z.object({ format: z.literal(1), h1: z.array(packageHash), reason: z.string().optional() })
-export type HashRecord = z.infer<typeof HashRecord>
+export const PackageHashRecord = z.object({
+  format: z.literal(1),
+  h1: z.array(packageHashSchema),
+  reason: z.string().optional(),
+})
+export type PackageHashRecord = z.infer<typeof PackageHashRecord>
 
-export function packageItem(name: string, { digest, size, cachedAt }: ArchiveRecord): CachedItem {
+export function toCachedPackageItem(name: string, { digest, size, cachedAt }: ArchiveRecord): CachedItem {
   return { name, kind: 'provider', digest, size, cachedAt: Date.parse(cachedAt) }
 }

@@ -3,57 +3,67 @@ import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatReleaseName } from '../../cache/item-name.ts'
-import type { MirrorObserver } from '../../cache/observer.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
+import type { FetchObserver } from '../../cache/observer.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { CachedProviders } from './cached-providers.ts'
-import { type KnownRelease, missingPlatforms, problemsOf, releaseWithGaps, unchangedRelease } from './known-release.ts'
-import type { LockedVersion } from './locked-version.ts'
+import type { ProviderStore } from './cached-providers.ts'
 import {
-  type Candidate,
-  type ChangedFile,
-  createRelease,
-  type Evidence,
-  findChangedFiles,
-  isSameRelease,
-  type ReleaseWithEvidence,
-  releaseChanged,
+  getErrorsByPlatform,
+  listMissingPlatforms,
+  type ReleaseState,
+  toPartialReleaseState,
+  toStateAfterRejectedChange,
+} from './known-release.ts'
+import type { LockedProviderVersion } from './locked-version.ts'
+import {
+  buildReleaseRecord,
+  type ChangedReleaseFile,
+  findChangedReleaseFiles,
+  isSameReleaseRecord,
+  type ProposedRelease,
+  type ReleaseWithVerificationFiles,
+  releaseChangedError,
+  type VerificationFiles,
 } from './release-growth.ts'
-import type { ReleaseReplacement } from './release-replacement.ts'
+import type { ReleaseReplacer } from './release-replacement.ts'
 
 /** A release that could not be written. Until it can be, responses use the verification files in memory. */
-export interface Unsaved {
+export interface UnsavedRelease {
   readonly error: MirrorError
-  readonly evidence: Evidence
+  readonly evidence: VerificationFiles
 }
 
 /** The state of a release after new metadata for it was accepted. */
 export interface AcceptedRelease {
-  readonly known: KnownRelease
+  readonly known: ReleaseState
   /** Milliseconds since 1970. */
   readonly at: number
   /** Set if the release could not be written; the next request tries again. */
-  readonly unsaved?: Unsaved | undefined
+  readonly unsaved?: UnsavedRelease | undefined
   /** Known files that the new metadata changes, and whether the change was adopted. `error` names the first file. */
-  readonly changed?: { readonly files: readonly ChangedFile[]; readonly adopted: boolean; readonly error: MirrorError }
+  readonly changed?: {
+    readonly files: readonly ChangedReleaseFile[]
+    readonly adopted: boolean
+    readonly error: MirrorError
+  }
 }
 
 /** A release that this mirror or another replica has authenticated. */
-export interface Adoption extends ReleaseWithEvidence {
+export interface ReleaseToAdopt extends ReleaseWithVerificationFiles {
   /** True if it is a new generation, which takes the place of the recorded one. */
   readonly replaces: boolean
 }
 
 export interface ReleaseRecorderParts {
-  readonly providerStore: CachedProviders
-  readonly holds: BlobHolds
+  readonly providerStore: ProviderStore
+  readonly holds: BlobHoldTracker
   readonly blobs: BlobStore
   /** Removes the archives of replaced generations. */
-  readonly replacement: ReleaseReplacement
-  readonly observer: MirrorObserver
+  readonly replacement: ReleaseReplacer
+  readonly observer: FetchObserver
   readonly now: () => number
   readonly log: Log
 }
@@ -77,7 +87,7 @@ export class ReleaseRecorder {
    */
   async accept(
     address: ProviderAddress,
-    listed: ListedVersion,
+    listed: ListedProviderVersion,
     offered: AuthenticatedRelease,
     { replace = false } = {},
   ): Promise<AcceptedRelease> {
@@ -86,26 +96,30 @@ export class ReleaseRecorder {
     using version = await this.#parts.providerStore.lock(id)
     const { cached } = version
     const at = this.#parts.now()
-    const problems = problemsOf(offered, id)
-    const missing = missingPlatforms(offered)
-    const candidate: Candidate = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
-    const files = findChangedFiles(candidate)
+    const problems = getErrorsByPlatform(offered, id)
+    const missing = listMissingPlatforms(offered)
+    const candidate: ProposedRelease = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
+    const files = findChangedReleaseFiles(candidate)
     const adopted = replace || cached.frozen === undefined
-    const changed = files[0] && { files, adopted, error: releaseChanged(id, files[0]) }
+    const changed = files[0] && { files, adopted, error: releaseChangedError(id, files[0]) }
     if (changed && !replace) this.#reportChange(candidate, changed.error)
     if (changed && !adopted) {
       if (cached.release === undefined) throw changed.error
-      return { known: unchangedRelease(cached.release, offered, { changed: changed.error, problems }), at, changed }
+      return {
+        known: toStateAfterRejectedChange(cached.release, offered, { changed: changed.error, problems }),
+        at,
+        changed,
+      }
     }
     const unusable = [...offered.refused, ...offered.unanswered][0]?.error
     if (offered.packages.length === 0 && unusable !== undefined) throw unusable
-    const next = { ...createRelease(candidate), replaces: replace && files.length > 0 }
+    const next = { ...buildReleaseRecord(candidate), replaces: replace && files.length > 0 }
     const unsaved = await this.#record(version, next, offered)
-    return { known: releaseWithGaps(next.release, offered, problems), at, unsaved, ...(changed && { changed }) }
+    return { known: toPartialReleaseState(next.release, offered, problems), at, unsaved, ...(changed && { changed }) }
   }
 
   /** Records and freezes a release. @throws MirrorError `STORAGE_*` */
-  async adopt(version: LockedVersion, next: Adoption): Promise<void> {
+  async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
     const { replacement, now } = this.#parts
     const { cached } = version
     const { release, evidence, replaces } = next
@@ -115,7 +129,11 @@ export class ReleaseRecorder {
     if (cached.frozen === undefined) await version.freeze(release.generation, new Date(now()).toISOString())
   }
 
-  async #record(version: LockedVersion, next: Adoption, offered: AuthenticatedRelease): Promise<Unsaved | undefined> {
+  async #record(
+    version: LockedProviderVersion,
+    next: ReleaseToAdopt,
+    offered: AuthenticatedRelease,
+  ): Promise<UnsavedRelease | undefined> {
     const { replacement, log } = this.#parts
     const { release, evidence } = next
     if (next.replaces) {
@@ -124,7 +142,7 @@ export class ReleaseRecorder {
       await replacement.replace(version, release, () => this.#save(version, next))
       return undefined
     }
-    const isRecorded = isSameRelease(version.cached.release, release) && (await this.#hasAll(evidence))
+    const isRecorded = isSameReleaseRecord(version.cached.release, release) && (await this.#hasAll(evidence))
     try {
       if (!isRecorded && offered.packages.length > 0) await this.#save(version, next)
       return undefined
@@ -135,14 +153,14 @@ export class ReleaseRecorder {
     }
   }
 
-  #reportChange({ id, cached }: Candidate, err: MirrorError): void {
+  #reportChange({ id, cached }: ProposedRelease, err: MirrorError): void {
     const adopted = cached.frozen === undefined
     this.#parts.log.warn({ release: formatReleaseName(id), err, adopted }, 'an origin changed a release')
     this.#parts.observer.releaseChanged(adopted ? undefined : formatReleaseName(id))
   }
 
   /** Writes the verification files, the trust record and the release in that order, so that a crash is harmless. */
-  async #save(locked: LockedVersion, { release, evidence }: ReleaseWithEvidence): Promise<void> {
+  async #save(locked: LockedProviderVersion, { release, evidence }: ReleaseWithVerificationFiles): Promise<void> {
     const { providerStore, holds, blobs } = this.#parts
     const { address } = locked.id
     await using held = new AsyncDisposableStack()
@@ -161,7 +179,7 @@ export class ReleaseRecorder {
     await locked.saveRelease(release)
   }
 
-  async #hasAll(evidence: Evidence): Promise<boolean> {
+  async #hasAll(evidence: VerificationFiles): Promise<boolean> {
     for (const digest of evidence.keys()) if ((await this.#parts.blobs.stat(digest)) === undefined) return false
     return true
   }

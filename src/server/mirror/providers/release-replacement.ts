@@ -4,18 +4,18 @@ import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { parseProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
-import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
+import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import type { CachedProviders } from './cached-providers.ts'
-import type { LockedVersion } from './locked-version.ts'
-import type { Release } from './release-record.ts'
-import { packageItem } from './release-record.ts'
+import type { ProviderStore } from './cached-providers.ts'
+import type { LockedProviderVersion } from './locked-version.ts'
+import type { ReleaseRecord } from './release-record.ts'
+import { toCachedPackageItem } from './release-record.ts'
 
-export interface ReleaseReplacementParts {
-  readonly providerStore: CachedProviders
+export interface ReleaseReplacerParts {
+  readonly providerStore: ProviderStore
   readonly records: RecordStore
-  readonly removal: Pick<ItemRemoval, 'removeFrom'>
+  readonly removal: Pick<ItemRemover, 'removeFrom'>
   readonly log: Log
 }
 
@@ -26,10 +26,10 @@ const intentSchema = z.object({ format: z.literal(1), generation: z.number().int
  * before it leaves the old generation. A crash after it leaves the new one, and old archives that are no longer served.
  * A record in `replacements/…` tells the next process to remove those archives.
  */
-export class ReleaseReplacement {
-  readonly #parts: ReleaseReplacementParts
+export class ReleaseReplacer {
+  readonly #parts: ReleaseReplacerParts
 
-  constructor(parts: ReleaseReplacementParts) {
+  constructor(parts: ReleaseReplacerParts) {
     this.#parts = parts
   }
 
@@ -38,7 +38,7 @@ export class ReleaseReplacement {
    * the next start tries again.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from `save`. Then the old generation stays
    */
-  async replace(version: LockedVersion, next: Release, save: () => Promise<void>): Promise<void> {
+  async replace(version: LockedProviderVersion, next: ReleaseRecord, save: () => Promise<void>): Promise<void> {
     const { records, log } = this.#parts
     const { generation, recordedAt: at } = next
     await records.put(intentKey(version.id), { format: 1, generation, at })
@@ -71,13 +71,13 @@ export class ReleaseReplacement {
     }
   }
 
-  async #retire(version: LockedVersion, release: Release, at: string): Promise<void> {
+  async #retire(version: LockedProviderVersion, release: ReleaseRecord, at: string): Promise<void> {
     const { providerStore, records, removal, log } = this.#parts
     const { id } = version
     try {
       await version.freeze(release.generation, at)
       for (const [name, archive] of await providerStore.records.readRetired(id)) {
-        await removal.removeFrom(version, packageItem(`${formatReleaseName(id)} ${name}`, archive), 'invalid')
+        await removal.removeFrom(version, toCachedPackageItem(`${formatReleaseName(id)} ${name}`, archive), 'invalid')
       }
       await this.#updateArchives(version, release)
       await records.delete(intentKey(id))
@@ -89,7 +89,7 @@ export class ReleaseReplacement {
   }
 
   /** Archives whose bytes did not change now belong to the new generation. */
-  async #updateArchives(version: LockedVersion, { platforms, generation }: Release): Promise<void> {
+  async #updateArchives(version: LockedProviderVersion, { platforms, generation }: ReleaseRecord): Promise<void> {
     for (const [name, archive] of version.cached.archives) {
       const published = platforms[name]
       if (published?.digest !== archive.digest || archive.generation >= generation) continue

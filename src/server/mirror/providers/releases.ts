@@ -1,39 +1,49 @@
 import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import type { Flight } from '../../../base/concurrency/single-flight.ts'
-import { isNotFound } from '../../../base/errors.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
+import type { InFlightWork } from '../../../base/concurrency/single-flight.ts'
+import { isNotFoundError } from '../../../base/errors.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { ClientWork } from '../client-work.ts'
-import { whileYoung } from '../freshness.ts'
-import { slowOrigin, waitFor } from '../patience.ts'
-import { notCached, type Sources } from '../upstreams.ts'
-import { isEmpty, type KnownRelease, knownRelease, platformNotFound } from './known-release.ts'
-import { lockedRelease } from './locked-release.ts'
-import type { LockedVersion } from './locked-version.ts'
-import type { FleetReleases } from './provider-fleet.ts'
-import { awaited, type ReleaseCheck, ReleaseChecks, type RememberedCheck } from './release-checks.ts'
-import { authenticateClaim, type ReleaseFetchParts } from './release-fetch.ts'
-import { namesEvidence, type Release, type ReleasePackage } from './release-record.ts'
-import { type AcceptedRelease, type Adoption, ReleaseRecorder, type ReleaseRecorderParts } from './release-recorder.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { ClientFetchTracker } from '../client-work.ts'
+import { createFreshnessCheck } from '../freshness.ts'
+import { awaitOriginOrTimeout, originTimeoutError } from '../patience.ts'
+import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import { hasNoPackages, platformNotFoundError, type ReleaseState, toReleaseState } from './known-release.ts'
+import { createReleaseFromLockFile } from './locked-release.ts'
+import type { LockedProviderVersion } from './locked-version.ts'
+import type { FleetReleaseSync } from './provider-fleet.ts'
+import {
+  type LastReleaseCheck,
+  type ReleaseCheckResult,
+  ReleaseRevalidator,
+  toOriginFetchTarget,
+} from './release-checks.ts'
+import { type ReleaseFetchParts, verifyReleaseByOriginRules } from './release-fetch.ts'
+import { type ReleasePackage, type ReleaseRecord, referencesVerificationFile } from './release-record.ts'
+import {
+  type AcceptedRelease,
+  ReleaseRecorder,
+  type ReleaseRecorderParts,
+  type ReleaseToAdopt,
+} from './release-recorder.ts'
 
-export interface ReleasesParts extends ReleaseFetchParts, ReleaseRecorderParts {
-  readonly sources: Sources
+export interface ReleaseCacheParts extends ReleaseFetchParts, ReleaseRecorderParts {
+  readonly sources: UpstreamAvailability
   /** Counts the checks that clients wait for. */
-  readonly clientWork?: ClientWork
-  readonly fleet: FleetReleases
+  readonly clientWork?: ClientFetchTracker
+  readonly fleet: FleetReleaseSync
 }
 
 /** What is published for one package, and the release that it belongs to. */
-export interface PublishedPackage {
-  readonly release: Release
+export interface PackageWithRelease {
+  readonly release: ReleaseRecord
   readonly published: ReleasePackage
 }
 
@@ -41,17 +51,17 @@ export interface PublishedPackage {
  * Caches the authenticated metadata of provider versions. An expired release is revalidated with its origin, once for
  * all callers, and served stale if the origin is slow or down.
  */
-export class Releases {
-  readonly #parts: ReleasesParts
+export class ReleaseCache {
+  readonly #parts: ReleaseCacheParts
   readonly #recorder: ReleaseRecorder
-  readonly #checks: ReleaseChecks
+  readonly #checks: ReleaseRevalidator
   /** When the origin last failed to replace the derived metadata of each release. */
   readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
 
-  constructor(parts: ReleasesParts) {
+  constructor(parts: ReleaseCacheParts) {
     this.#parts = parts
     this.#recorder = new ReleaseRecorder(parts)
-    this.#checks = new ReleaseChecks(parts, this.#recorder)
+    this.#checks = new ReleaseRevalidator(parts, this.#recorder)
   }
 
   /**
@@ -59,21 +69,21 @@ export class Releases {
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
    *   verification code if no platform could be authenticated
    */
-  get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
+  get(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
     return this.#parts.fleet.syncAndLookUp(id, call, () => this.#get(id, call))
   }
 
-  async #get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
+  async #get(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
     const { providerStore, sources, now } = this.#parts
     const cached = await providerStore.find(id)
     const check = this.#checks.find(id)
-    const known = cached.release === undefined ? check?.known : knownRelease(cached.release, check?.known)
+    const known = cached.release === undefined ? check?.known : toReleaseState(cached.release, check?.known)
     if (sources.isSealed(id.address.hostname)) {
-      if (known === undefined) throw notCached(formatReleaseName(id))
+      if (known === undefined) throw notCachedError(formatReleaseName(id))
       return { value: known, outcome: 'hit', isCurrent: always }
     }
     if (known !== undefined && check !== undefined) {
-      const isCurrent = whileYoung(check.at, this.#freshForMs(id, check), now)
+      const isCurrent = createFreshnessCheck(check.at, this.#freshForMs(id, check), now)
       const result = this.#toResult({ ...check, known }, 'hit')
       if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
     }
@@ -83,13 +93,13 @@ export class Releases {
 
   async #revalidate(
     id: ReleaseId,
-    call: Call,
-    { known, isFrozen }: { known: KnownRelease | undefined; isFrozen: boolean },
-  ): Promise<CacheResult<KnownRelease>> {
+    call: RequestContext,
+    { known, isFrozen }: { known: ReleaseState | undefined; isFrozen: boolean },
+  ): Promise<CacheResult<ReleaseState>> {
     const { graceMs } = this.#parts.freshness()
     const check = this.#checks.find(id)
     const flight = this.#checks.startCheck(id, { call, documents: 'needed' })
-    if (known === undefined || isEmpty(known)) return await this.#waitForResponse(id, flight, call)
+    if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, call)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
@@ -98,27 +108,27 @@ export class Releases {
     const maxWaitMs = known.unanswered === undefined ? graceMs - flight.ageMs : call.deadline.remainingMs()
     if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, call)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
-    return this.#toResult({ known, failure: slowOrigin(awaited(id)), confirmedAt }, 'hit')
+    return this.#toResult({ known, failure: originTimeoutError(toOriginFetchTarget(id)), confirmedAt }, 'hit')
   }
 
   /**
    * The metadata of one package. It is fetched from the origin if only the checksum is known so far.
    * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; any error from `get`
    */
-  async getPackage(id: PackageId, call: Call): Promise<CacheResult<PublishedPackage>> {
+  async getPackage(id: PackageId, call: RequestContext): Promise<CacheResult<PackageWithRelease>> {
     const name = formatPlatform(id.platform)
     const result = await this.get(id, call)
     const { release, problems } = await this.#ensurePackageMetadata(id, result, call)
     const published = release.platforms[name]
     if (published !== undefined) return { ...result, value: { release, published } }
     const lastProblem = problems.get(name)
-    const outage = isNotFound(result.reason) ? undefined : result.reason
+    const outage = isNotFoundError(result.reason) ? undefined : result.reason
     // During an outage, report the outage instead of an old 404 or timeout.
-    const isOutdated = isNotFound(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
+    const isOutdated = isNotFoundError(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
     const problem = isOutdated ? (outage ?? lastProblem) : (lastProblem ?? outage)
     if (problem !== undefined) throw problem
-    if (this.#parts.sources.isSealed(id.address.hostname)) throw notCached(formatPackageName(id))
-    throw platformNotFound(id, name)
+    if (this.#parts.sources.isSealed(id.address.hostname)) throw notCachedError(formatPackageName(id))
+    throw platformNotFoundError(id, name)
   }
 
   /**
@@ -126,9 +136,9 @@ export class Releases {
    */
   async #ensurePackageMetadata(
     id: PackageId,
-    { value, reason }: CacheResult<KnownRelease>,
-    call: Call,
-  ): Promise<KnownRelease> {
+    { value, reason }: CacheResult<ReleaseState>,
+    call: RequestContext,
+  ): Promise<ReleaseState> {
     const { sources, providerStore, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
     if (value.inferred.has(name)) return await this.#checks.fetchPackageMetadata(id, call)
@@ -136,7 +146,7 @@ export class Releases {
     const { release, archives } = await providerStore.find(id)
     if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
     const key = formatReleaseName(id)
-    if (isYoung(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
+    if (isFresh(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
     const known = (await this.#checks.confirm(id, call)) ?? value
     if (known.release.platforms[name]?.derived) this.#unconfirmedAt.set(key, now())
     return known
@@ -146,7 +156,7 @@ export class Releases {
    * Like `get`, but fetches the metadata of every platform, however fresh the release is.
    * @throws the same errors as `get`
    */
-  refresh(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
+  refresh(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
     return this.#waitForResponse(id, this.#checks.startCheck(id, { call, documents: 'all' }), call)
   }
 
@@ -169,9 +179,13 @@ export class Releases {
    * @throws MirrorError a verification code if no platform could be authenticated; `RELEASE_CHANGED` if it changes a
    *   frozen version; `STORAGE_*`
    */
-  async accept(address: ProviderAddress, listed: ListedVersion, unverified: ReleaseClaim): Promise<KnownRelease> {
+  async accept(
+    address: ProviderAddress,
+    listed: ListedProviderVersion,
+    unverified: UnverifiedRelease,
+  ): Promise<ReleaseState> {
     const id = { address, version: listed.version }
-    return await this.#record(address, listed, await authenticateClaim(id, unverified, this.#parts))
+    return await this.#record(address, listed, await verifyReleaseByOriginRules(id, unverified, this.#parts))
   }
 
   /**
@@ -181,14 +195,14 @@ export class Releases {
   async acceptFromLockFile(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
     const { address, version, platform } = id
     const listed = { version, spelling: version, protocols: [], platforms: [platform] }
-    await this.#record(address, listed, lockedRelease(id, file))
+    await this.#record(address, listed, createReleaseFromLockFile(id, file))
   }
 
   /**
    * Takes a release from another replica.
    * @throws the same errors as `ReleaseRecorder.adopt`
    */
-  async adopt(version: LockedVersion, next: Adoption): Promise<void> {
+  async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
     await this.#recorder.adopt(version, next)
     if (next.replaces) this.#checks.forget(version.id)
   }
@@ -208,12 +222,12 @@ export class Releases {
     const { release } = await providerStore.find(id)
     const unsaved = this.#checks.find(id)?.unsaved?.evidence.get(digest)
     if (unsaved !== undefined) return unsaved
-    if (release === undefined || !namesEvidence(release, digest)) return 'unknown'
+    if (release === undefined || !referencesVerificationFile(release, digest)) return 'unknown'
     return (await blobs.read(digest)) ?? 'lost'
   }
 
   /** Does not query the origin. */
-  getLastCheck(id: ReleaseId): RememberedCheck {
+  getLastCheck(id: ReleaseId): LastReleaseCheck {
     return this.#checks.getLastCheck(id)
   }
 
@@ -222,7 +236,11 @@ export class Releases {
     return this.#checks.idle()
   }
 
-  async #record(address: ProviderAddress, listed: ListedVersion, offered: AuthenticatedRelease): Promise<KnownRelease> {
+  async #record(
+    address: ProviderAddress,
+    listed: ListedProviderVersion,
+    offered: AuthenticatedRelease,
+  ): Promise<ReleaseState> {
     const { known, changed, unsaved } = await this.#recorder.accept(address, listed, offered)
     if (changed?.adopted === false) throw changed.error
     if (unsaved !== undefined) throw unsaved.error
@@ -231,22 +249,25 @@ export class Releases {
 
   async #waitForResponse(
     id: ReleaseId,
-    { done, joined }: Flight<ReleaseCheck>,
-    { deadline }: Call,
-  ): Promise<CacheResult<KnownRelease>> {
-    return this.#toResult(await waitFor(done, deadline.signal, awaited(id)), joined ? 'coalesced' : 'miss')
+    { done, joined }: InFlightWork<ReleaseCheckResult>,
+    { deadline }: RequestContext,
+  ): Promise<CacheResult<ReleaseState>> {
+    return this.#toResult(
+      await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id)),
+      joined ? 'coalesced' : 'miss',
+    )
   }
 
   #toResult(
-    { known, failure, confirmedAt }: Pick<ReleaseCheck, 'known' | 'failure' | 'confirmedAt'>,
+    { known, failure, confirmedAt }: Pick<ReleaseCheckResult, 'known' | 'failure' | 'confirmedAt'>,
     outcome: 'hit' | 'miss' | 'coalesced',
-  ): CacheResult<KnownRelease> {
+  ): CacheResult<ReleaseState> {
     if (failure === undefined) return { value: known, outcome }
     const staleForMs = Math.max(0, this.#parts.now() - confirmedAt)
     return { value: known, outcome: 'stale', reason: failure, staleForMs }
   }
 
-  #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheck): number {
+  #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheckResult): number {
     const freshness = this.#parts.freshness(address.hostname)
     if (unsaved !== undefined || known.unanswered !== undefined) return 0
     if (failure !== undefined) return freshness.backOffMs

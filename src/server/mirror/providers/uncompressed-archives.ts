@@ -1,4 +1,4 @@
-import { Budget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
@@ -6,18 +6,18 @@ import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { planUncompressedZip } from '../../../terraform/verify/uncompressed-zip.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import type { DerivedBlobs } from '../../cache/space/derived-blobs.ts'
-import { type BlobReader, type BlobStore, blobBytes, isIntact, type OpenBlob } from '../../store/blob-store.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { View } from '../view.ts'
-import type { PackageHashes } from './package-hashes.ts'
-import type { Providers } from './providers.ts'
+import type { DerivedBlobCache } from '../../cache/space/derived-blobs.ts'
+import { type BlobReader, type BlobStore, isBlobIntact, type OpenBlob, readBlobChunks } from '../../store/blob-store.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { CallerView } from '../view.ts'
+import type { PackageHashCache } from './package-hashes.ts'
+import type { ProviderService } from './providers.ts'
 
-export interface UncompressedArchivesParts {
-  readonly providers: Providers
-  readonly derived: DerivedBlobs
+export interface UncompressedArchiveCacheParts {
+  readonly providers: ProviderService
+  readonly derived: DerivedBlobCache
   readonly blobs: BlobStore
-  readonly hashes: PackageHashes
+  readonly hashes: PackageHashCache
   readonly maxArchiveBytes: Reloadable<number>
   readonly shutdown: AbortSignal
   readonly log: Log
@@ -27,15 +27,19 @@ export interface UncompressedArchivesParts {
 type StreamedCopy = BlobReader & { readonly size: number }
 
 /** Each has about 1 MB of buffers. */
-const streams = new Budget({ name: 'archives being decompressed (32 at a time)', total: 32, maxWaitMs: 10 * 60_000 })
+const streams = new ResourceBudget({
+  name: 'archives being decompressed (32 at a time)',
+  total: 32,
+  maxWaitMs: 10 * 60_000,
+})
 
 /** Uncompressed copies of provider archives, which clients install faster. Every digest here is that of an original. */
-export class UncompressedArchives {
-  readonly #parts: UncompressedArchivesParts
+export class UncompressedArchiveCache {
+  readonly #parts: UncompressedArchiveCacheParts
   readonly #mutex = new ConcurrencyLimit(1)
   readonly #running = new Map<Sha256, Promise<void>>()
 
-  constructor(parts: UncompressedArchivesParts) {
+  constructor(parts: UncompressedArchiveCacheParts) {
     this.#parts = parts
   }
 
@@ -47,7 +51,7 @@ export class UncompressedArchives {
   }
 
   /** Stores the copy of a cached archive, if it can have one and there is room. Never rejects. */
-  async prepare(view: View, id: PackageId): Promise<void> {
+  async prepare(view: CallerView, id: PackageId): Promise<void> {
     const { providers, shutdown, log } = this.#parts
     const name = formatPackageName(id)
     try {
@@ -66,10 +70,10 @@ export class UncompressedArchives {
    * @throws the same errors as `ProviderService.openArchive`; `ITEM_NOT_FOUND`, `OVERLOADED`
    */
   async open(
-    view: View,
+    view: CallerView,
     id: PackageId,
     digest: Sha256 | undefined,
-    call: Call,
+    call: RequestContext,
   ): Promise<CacheResult<OpenBlob | StreamedCopy>> {
     if (digest === undefined) throw noCopyError(formatPackageName(id))
     // A purge may remove the original while its copy is rebuilt. The second attempt fetches it again.
@@ -84,10 +88,10 @@ export class UncompressedArchives {
   }
 
   async #open(
-    view: View,
+    view: CallerView,
     id: PackageId,
     digest: Sha256,
-    call: Call,
+    call: RequestContext,
   ): Promise<CacheResult<OpenBlob | StreamedCopy> | undefined> {
     const name = formatPackageName(id)
     await using stack = new AsyncDisposableStack()
@@ -105,7 +109,7 @@ export class UncompressedArchives {
     stack.use(await streams.acquire(1, this.#parts.shutdown))
     const zip = await this.#plan(digest, name)
     if (zip === undefined) return undefined
-    const chunks = stack.use(zip.bytes((start, end) => blobBytes(original, start, end)))
+    const chunks = stack.use(zip.bytes((start, end) => readBlobChunks(original, start, end)))
     const reader = { size: zip.size, clients: original.clients, read: readInOrder(chunks) }
     return { value: Object.assign(stack.move(), reader), outcome: 'miss' }
   }
@@ -125,10 +129,10 @@ export class UncompressedArchives {
       return log.info({ archive }, 'an archive is too large or unsuitable for an uncompressed copy')
     await using original = await blobs.open(digest)
     if (original === undefined) return
-    const bytes = zip.bytes((start, end) => blobBytes(original, start, end))
+    const bytes = zip.bytes((start, end) => readBlobChunks(original, start, end))
     const copy = (await derived.store(digest, zip.size, bytes, shutdown)) && (await derived.find(digest))
     // Otherwise the next client would wait for this check.
-    const isStored = copy && (await isIntact(blobs, copy.digest))
+    const isStored = copy && (await isBlobIntact(blobs, copy.digest))
     const message = isStored
       ? 'stored an uncompressed copy'
       : 'skipped an uncompressed copy: space is short, or it is no longer needed'

@@ -1,18 +1,18 @@
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { Revalidator } from '../../../base/concurrency/revalidator.ts'
-import { isNotFound } from '../../../base/errors.ts'
+import { isNotFoundError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { OriginListsParts } from '../origin-lists.ts'
-import { refreshFor } from '../patience.ts'
-import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
-import type { ProviderLists } from './provider-lists.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { VersionListCacheParts } from '../origin-lists.ts'
+import { createRefreshRequest } from '../patience.ts'
+import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
+import type { ProviderVersionLists } from './provider-lists.ts'
 
-export interface VersionDetailsParts extends OriginListsParts {
-  readonly lists: Pick<ProviderLists, 'getVersion'>
-  readonly sources: Sources
-  readonly upstreamFor: UpstreamFor
+export interface VersionDetailsCacheParts extends VersionListCacheParts {
+  readonly lists: Pick<ProviderVersionLists, 'getVersion'>
+  readonly sources: UpstreamAvailability
+  readonly upstreamFor: ProviderUpstreamLookup
 }
 
 interface Cached {
@@ -25,11 +25,11 @@ interface Cached {
  * Caches the origin's descriptive details of a version, unmodified. Installation does not need them, so they are cached
  * like a version list: refreshed when they expire, and served stale while the origin is down.
  */
-export class VersionDetails {
-  readonly #parts: VersionDetailsParts
+export class VersionDetailsCache {
+  readonly #parts: VersionDetailsCacheParts
   readonly #revalidator: Revalidator<JsonObject>
 
-  constructor(parts: VersionDetailsParts) {
+  constructor(parts: VersionDetailsCacheParts) {
     this.#parts = parts
     this.#revalidator = new Revalidator(parts)
   }
@@ -37,15 +37,15 @@ export class VersionDetails {
   /**
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async get(id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
+  async get(id: ReleaseId, call: RequestContext): Promise<CacheResult<JsonObject>> {
     const { sources, freshness } = this.#parts
     const { hostname } = id.address
     const name = formatReleaseName(id)
     const cached = await this.#find(id)
     if (cached !== undefined && sources.isSealed(hostname)) return { value: cached.value, outcome: 'hit' }
-    const refresh = refreshFor(call, { name, hostname }, (abandoned) => this.#fetch(id, call.hops, abandoned))
+    const refresh = createRefreshRequest(call, { name, hostname }, (abandoned) => this.#fetch(id, call.hops, abandoned))
     const result = await this.#revalidator.get(name, cached, freshness(), refresh)
-    if (isNotFound(result.reason)) throw result.reason
+    if (isNotFoundError(result.reason)) throw result.reason
     return result
   }
 
@@ -57,7 +57,7 @@ export class VersionDetails {
   async #fetch(id: ReleaseId, hops: readonly string[], abandoned: AbortSignal): Promise<JsonObject> {
     const { upstreamFor, lists, freshness, shutdown, cache, now } = this.#parts
     const upstream = upstreamFor(id.address.hostname)
-    if (upstream === undefined) throw notCached(`the description of ${formatReleaseName(id)}`)
+    if (upstream === undefined) throw notCachedError(`the description of ${formatReleaseName(id)}`)
     const deadline = createDeadline(freshness().refreshForMs)
     const { spelling } = await lists.getVersion(id, { deadline, hops, cancelSignal: abandoned })
     const signal = AbortSignal.any([deadline.signal, shutdown, abandoned])

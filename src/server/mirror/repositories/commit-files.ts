@@ -1,21 +1,21 @@
 import { posix } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
-import { joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
-import { hasLfsRule, MAX_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
+import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
+import { getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { hasLfsRule, MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
 import {
   formatRepositoryAddress,
   isFullCommitId,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { CommitTree, FoundRef, Submodule } from '../../upstream/repository-copies.ts'
-import { MAX_FILE_BYTES, MAX_TOTAL_BYTES } from '../modules/configuration-files.ts'
+import type { CommitTree, GitRefLookupResult, GitSubmodule } from '../../upstream/repository-copies.ts'
+import { MAX_CONFIG_FILE_BYTES, MAX_TOTAL_CONFIG_BYTES } from '../modules/configuration-files.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
 /** The configuration files of one commit. */
-export interface CommitFiles {
+export interface CommitConfigFiles {
   readonly tree: SourceTree
   /** The module sources of its git submodules, which clients fetch even if no directory of them is called. */
   readonly submodules: readonly string[]
@@ -31,17 +31,17 @@ export interface CommitFiles {
  * @throws MirrorError `VERSION_NOT_FOUND` if there is no such ref; any error from `RepositoryUpdater.fetch`; the reason
  *   of the signal
  */
-export async function findCommit(
+export async function resolveRefToCommit(
   { copies, space, sources, updates }: RepositoryParts,
   address: RepositoryAddress,
   { ref }: { readonly ref?: string | undefined; readonly subfolder: string | undefined },
   signal: AbortSignal,
-): Promise<FoundRef & { readonly repository: string }> {
+): Promise<GitRefLookupResult & { readonly repository: string }> {
   const found = await space.use(address, async () => {
     const known = await copies.resolve(address, ref, signal)
     if (known !== undefined || !sources.canFetch(address.host) || ref === undefined || !isFullCommitId(ref))
       return known
-    await untilAborted(updates.fetch(address, { by: 'operator', wanted: [ref] }), signal)
+    await awaitUnlessAborted(updates.fetch(address, { by: 'operator', wanted: [ref] }), signal)
     return await copies.resolve(address, ref, signal)
   })
   if (found === undefined) throw unknownRef(address, ref ?? 'HEAD')
@@ -53,12 +53,12 @@ export async function findCommit(
  * repository may have thousands of others.
  * @throws MirrorError `MODULE_INVALID`, also when a directory is listed; the reason of the signal
  */
-export async function openCommitFiles(
+export async function openCommitConfigFiles(
   { copies, space }: RepositoryParts,
   address: RepositoryAddress,
   { ref, commit }: { readonly ref: string | undefined; readonly commit: string },
   signal: AbortSignal,
-): Promise<CommitFiles> {
+): Promise<CommitConfigFiles> {
   const withTree = <T>(work: (tree: CommitTree) => Promise<T>) =>
     space.use(address, async () => {
       await using tree = await copies.open(address, commit, signal)
@@ -72,11 +72,11 @@ export async function openCommitFiles(
   const texts = new Map<string, string>()
   let bytes = 0
   const load = async (directory: string, { files }: CommitTree) => {
-    for (const path of names.get(directory)?.map((name) => joinPath(directory, name)) ?? []) {
+    for (const path of names.get(directory)?.map((name) => joinSourcePath(directory, name)) ?? []) {
       const file = files.get(path)
-      if (file === undefined || file.size > MAX_FILE_BYTES) continue
+      if (file === undefined || file.size > MAX_CONFIG_FILE_BYTES) continue
       bytes += file.size
-      if (bytes > MAX_TOTAL_BYTES) throw unreadable('its configuration files are too large')
+      if (bytes > MAX_TOTAL_CONFIG_BYTES) throw unreadable('its configuration files are too large')
       texts.set(path, await text(file.read()))
     }
   }
@@ -109,12 +109,12 @@ export async function openCommitFiles(
 async function findLfsFile({ files }: CommitTree): Promise<string | undefined> {
   let hasRule = false
   for (const [path, file] of files) {
-    if (posix.basename(path) === '.gitattributes' && file.size <= MAX_FILE_BYTES)
+    if (posix.basename(path) === '.gitattributes' && file.size <= MAX_CONFIG_FILE_BYTES)
       hasRule ||= hasLfsRule(await text(file.read()))
   }
   if (!hasRule) return undefined
   for (const [path, file] of files) {
-    if (file.size < MAX_POINTER_BYTES && parseLfsPointer(await text(file.read()))) return path
+    if (file.size < MAX_LFS_POINTER_BYTES && parseLfsPointer(await text(file.read()))) return path
   }
   return undefined
 }
@@ -127,13 +127,18 @@ function unreadable(reason: string): MirrorError<'MODULE_INVALID'> {
 function indexDirectories({ files }: CommitTree): Map<string, string[]> {
   const names = new Map<string, string[]>([['', []]])
   for (const path of files.keys()) {
-    for (let above = parentOf(path); !names.has(above); above = parentOf(above)) names.set(above, [])
-    if (kindOfFile(posix.basename(path)) !== undefined) names.get(parentOf(path))?.push(posix.basename(path))
+    for (let above = getParentPath(path); !names.has(above); above = getParentPath(above)) names.set(above, [])
+    if (getTerraformFileKind(posix.basename(path)) !== undefined)
+      names.get(getParentPath(path))?.push(posix.basename(path))
   }
   return names
 }
 
-function toSubmoduleSource({ url, commit }: Submodule, { host, path }: RepositoryAddress, directory: string): string {
+function toSubmoduleSource(
+  { url, commit }: GitSubmodule,
+  { host, path }: RepositoryAddress,
+  directory: string,
+): string {
   const absolute = /^\.\.?\//.test(url) ? new URL(url, `https://${host}/${path}/`).href : url
   return `git::${absolute.replace(/\/$/, '')}${directory && `//${directory}`}?ref=${commit}`
 }

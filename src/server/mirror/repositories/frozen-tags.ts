@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
-import { comparablePath, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { normalizeRepositoryPath, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
-import { findSpellings } from '../../store/record-spellings.ts'
+import { findRecordKeyVariants } from '../../store/record-spellings.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import type { ReleaseTags } from '../../upstream/repository-copies.ts'
+import type { ReleaseTagCommits } from '../../upstream/repository-copies.ts'
 
 const tagsRecordSchema = z.object({ format: z.literal(1), releases: z.record(z.string(), z.string()) })
 
@@ -13,24 +13,24 @@ const tagsRecordSchema = z.object({ format: z.literal(1), releases: z.record(z.s
  * The first commit of each release tag of a repository. The record outlives the copy. All methods throw `MirrorError`
  * `STORAGE_*`.
  */
-export class FrozenTags {
+export class FrozenTagStore {
   readonly #parts: { readonly records: RecordStore; readonly log: Log }
 
   constructor(records: RecordStore, log: Log) {
     this.#parts = { records, log }
   }
 
-  async read(address: RepositoryAddress): Promise<ReleaseTags> {
-    const record = await readStoredRecord(this.#parts, recordKey(address), tagsRecordSchema)
+  async read(address: RepositoryAddress): Promise<ReleaseTagCommits> {
+    const record = await readStoredRecord(this.#parts, getRepositoryRecordKey(address), tagsRecordSchema)
     return new Map(Object.entries(record?.releases ?? {}))
   }
 
   /** The paths that have frozen tags and differ from this one at most in letter case. */
   async listCaseVariants(address: RepositoryAddress): Promise<string[]> {
     const paths: string[] = []
-    for (const key of await findSpellings(this.#parts.records, recordKey(address), {
+    for (const key of await findRecordKeyVariants(this.#parts.records, getRepositoryRecordKey(address), {
       fixed: 2,
-      fold: comparablePath,
+      fold: normalizeRepositoryPath,
     })) {
       const path = key.slice(2).join('/')
       if ((await this.read({ ...address, path })).size > 0) paths.push(path)
@@ -39,16 +39,19 @@ export class FrozenTags {
   }
 
   /** Replaces the tags of a repository, if they differ. */
-  async write(address: RepositoryAddress, releases: ReleaseTags): Promise<void> {
+  async write(address: RepositoryAddress, releases: ReleaseTagCommits): Promise<void> {
     if (isDeepStrictEqual(releases, await this.read(address))) return
-    await this.#parts.records.put(recordKey(address), { format: 1, releases: Object.fromEntries(releases) })
+    await this.#parts.records.put(getRepositoryRecordKey(address), {
+      format: 1,
+      releases: Object.fromEntries(releases),
+    })
   }
 
   async forget(address: RepositoryAddress): Promise<void> {
-    await this.#parts.records.delete(recordKey(address))
+    await this.#parts.records.delete(getRepositoryRecordKey(address))
   }
 }
 
-export function recordKey({ host, path }: RepositoryAddress, kind = 'git'): RecordKey {
+export function getRepositoryRecordKey({ host, path }: RepositoryAddress, kind = 'git'): RecordKey {
   return [kind, host, ...path.split('/')]
 }

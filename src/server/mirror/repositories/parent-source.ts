@@ -1,10 +1,10 @@
-import { isFromParent, isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isRejectedByParent, MirrorError } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import { UNFETCHABLE } from '../../../terraform/protocol/client-profile.ts'
+import { UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
-import type { Parent } from '../../upstream/parent-upstream.ts'
-import { reviveError, storeError } from '../stored-error.ts'
+import type { ParentMirror } from '../../upstream/parent-upstream.ts'
+import { deserializeMirrorError, serializeMirrorError } from '../stored-error.ts'
 import type { RepositorySource } from './repository-source.ts'
 
 const OFFERED = 'offered'
@@ -12,9 +12,9 @@ const OFFERED = 'offered'
 /**
  * For a sidecar. Caches the parent's last response for each repository, so that a ban survives outages and restarts.
  */
-export function createParentSource(
+export function createParentRepositorySource(
   origin: RepositorySource,
-  { parent, cache }: { parent: Reloadable<Parent>; cache: MetadataCache },
+  { parent, cache }: { parent: Reloadable<ParentMirror>; cache: MetadataCache },
 ): RepositorySource {
   const keyOf = (address: RepositoryAddress): string => `parent ${formatRepositoryAddress(address)}`
   return {
@@ -26,13 +26,18 @@ export function createParentSource(
         await cache.set(keyOf(address), OFFERED)
         return updated
       } catch (error) {
-        if (!isMirrorError(error) || !UNFETCHABLE.test(error.code) || error.code === 'UPSTREAM_TIMEOUT') throw error
+        if (
+          !isMirrorError(error) ||
+          !UNFETCHABLE_REPOSITORY_CODES.test(error.code) ||
+          error.code === 'UPSTREAM_TIMEOUT'
+        )
+          throw error
         // Git's message does not reliably tell a denial from an outage.
         const path = `git/${address.host}/${address.path}.git/info/refs?service=git-upload-pack`
         await parent()
           .get(path, { signal, hops: [] })
           .catch(async (reason: unknown) => {
-            if (isFromParent(reason)) await cache.set(keyOf(address), storeError(reason))
+            if (isRejectedByParent(reason)) await cache.set(keyOf(address), serializeMirrorError(reason))
             throw reason
           })
         // The parent has the repository, so a 404 was an outage.
@@ -43,7 +48,7 @@ export function createParentSource(
       const last = await cache.get(keyOf(address))
       if (last === OFFERED) return
       const message = `the parent has not confirmed ${formatRepositoryAddress(address)} yet; try again`
-      throw reviveError(last) ?? failure ?? new MirrorError('UPSTREAM_TIMEOUT', message, {})
+      throw deserializeMirrorError(last) ?? failure ?? new MirrorError('UPSTREAM_TIMEOUT', message, {})
     },
   }
 }

@@ -1,14 +1,18 @@
 import { LRUCache } from 'lru-cache'
-import { Budget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import { asksForPack, findPullRequestRefs, findWantedCommits } from '../../../terraform/protocol/upload-pack-request.ts'
+import {
+  findPullRequestRefs,
+  findRequestedCommits,
+  requestsPackfile,
+} from '../../../terraform/protocol/upload-pack-request.ts'
 import type { UploadPackRequest } from '../../upstream/repository-copies.ts'
 import type { CacheOutcome } from '../call.ts'
-import { assertRepositoryVisible, repositoryNotServed, type View } from '../view.ts'
+import { assertRepositoryVisible, type CallerView, repositoryNotServedError } from '../view.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
 /** How long an origin's refs stay fresh. It is short, because a clone does not reveal which ref it needs. */
@@ -30,11 +34,11 @@ const MAX_WAIT_MS = 50_000
 type Send = (response: AsyncIterable<Uint8Array>) => Promise<void>
 
 /** Serves git repositories, read-only. They follow their origins, but a release tag stays at its first seen commit. */
-export class Repositories {
+export class GitRepositoryService {
   readonly #parts: RepositoryParts
   readonly #packs = new ConcurrencyLimit(MAX_PACKS)
-  readonly #downloads = new Budget({ name: 'git downloads', total: MAX_DOWNLOADS, maxWaitMs: MAX_WAIT_MS })
-  readonly #refLists = new Budget({ name: 'lists of git refs', total: MAX_REF_LISTS, maxWaitMs: MAX_WAIT_MS })
+  readonly #downloads = new ResourceBudget({ name: 'git downloads', total: MAX_DOWNLOADS, maxWaitMs: MAX_WAIT_MS })
+  readonly #refLists = new ResourceBudget({ name: 'lists of git refs', total: MAX_REF_LISTS, maxWaitMs: MAX_WAIT_MS })
   /** When a host last took longer than clients wait. */
   readonly #unresponsiveAt = new LRUCache<string, number>({ max: 1_000 })
   /** When a repository was last updated in vain for a commit that a client wanted. */
@@ -48,9 +52,9 @@ export class Repositories {
    * The address under which a repository is stored, which the other methods take.
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `STORAGE_FAILED`, `BUCKET_*`
    */
-  async find(view: View, requested: RepositoryAddress): Promise<RepositoryAddress> {
+  async find(view: CallerView, requested: RepositoryAddress): Promise<RepositoryAddress> {
     assertRepositoryVisible(view, requested)
-    if (!this.#parts.isAllowed(requested)) throw repositoryNotServed(requested)
+    if (!this.#parts.isAllowed(requested)) throw repositoryNotServedError(requested)
     return await this.#parts.caseResolver.resolve(requested)
   }
 
@@ -72,7 +76,12 @@ export class Repositories {
    * @throws the same errors as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if
    *   the repository was renamed to an address that the caller may not use; `OVERLOADED`; any error from `send`
    */
-  async serveUploadPack(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+  async serveUploadPack(
+    view: CallerView,
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+    send: Send,
+  ): Promise<void> {
     const { space, copies, source } = this.#parts
     const { body, signal } = request
     await space.use(address, async () => {
@@ -80,7 +89,7 @@ export class Repositories {
       if (body !== undefined) await this.#refreshRefs(address, findPullRequestRefs(body))
       await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
-      const isPack = body !== undefined && asksForPack(body)
+      const isPack = body !== undefined && requestsPackfile(body)
       using _slot = await (isPack ? this.#downloads : this.#refLists).acquire(1, signal)
       await (isPack ? this.#sendPack(address, request, send) : this.#respond(address, request, send))
     })
@@ -90,16 +99,16 @@ export class Repositories {
    * Whether git finds a tag, a branch or a commit in a clone of a repository.
    * @throws the same errors as `serveUploadPack`
    */
-  async hasRef(view: View, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
+  async hasRef(view: CallerView, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
     const { space, copies } = this.#parts
     await this.refresh(address)
     await this.#assertNewNameVisible(view, address)
     return (await space.use(address, () => copies.resolve(address, ref, signal)))?.isInClone === true
   }
 
-  async #assertNewNameVisible({ filter }: View, address: RepositoryAddress): Promise<void> {
+  async #assertNewNameVisible({ filter }: CallerView, address: RepositoryAddress): Promise<void> {
     const renamedTo = filter && (await this.#parts.renames.read(address))
-    if (renamedTo && !filter?.allowsRepository(renamedTo)) throw repositoryNotServed(address)
+    if (renamedTo && !filter?.allowsRepository(renamedTo)) throw repositoryNotServedError(address)
   }
 
   async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {
@@ -114,13 +123,13 @@ export class Repositories {
     const isCached = (await copies.has(address)) || (await updates.restore(address))
     const last = updates.last(address)
     // After a denial, the next fetch may have a new token.
-    const isFresh =
+    const isUpdateFresh =
       last !== undefined &&
       last.failure?.code !== 'PARENT_DENIED' &&
-      isYoung(now() - last.at, FRESH_MS) &&
+      isFresh(now() - last.at, FRESH_MS) &&
       (!revalidate || last.failure !== undefined)
-    if (isCached && (!sources.canFetch(address.host) || isFresh)) return 'hit'
-    if (isFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
+    if (isCached && (!sources.canFetch(address.host) || isUpdateFresh)) return 'hit'
+    if (isUpdateFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined } = updates.join(address)
     if (isCached) {
       if (!(await settledWithin(done, this.#getGraceMs(address.host)))) {
@@ -147,7 +156,7 @@ export class Repositories {
 
   #getGraceMs(host: string): number {
     const unresponsiveAt = this.#unresponsiveAt.get(host)
-    const wasUnresponsive = unresponsiveAt !== undefined && isYoung(this.#parts.now() - unresponsiveAt, UNRESPONSIVE_MS)
+    const wasUnresponsive = unresponsiveAt !== undefined && isFresh(this.#parts.now() - unresponsiveAt, UNRESPONSIVE_MS)
     return wasUnresponsive ? SHORT_GRACE_MS : GRACE_MS
   }
 
@@ -177,12 +186,12 @@ export class Repositories {
     const { copies, updates, sources, now } = this.#parts
     const name = formatRepositoryAddress(address)
     const missedAt = this.#missed.get(name)
-    const isBackingOff = missedAt !== undefined && isYoung(now() - missedAt, FRESH_MS) && (await copies.has(address))
+    const isBackingOff = missedAt !== undefined && isFresh(now() - missedAt, FRESH_MS) && (await copies.has(address))
     if (!sources.canFetch(address.host)) throw missingObject(address)
     // After an update that failed, no one knows whether the commit exists.
     if (isBackingOff) throw updates.last(address)?.failure ?? missingObject(address)
     for (let tries = 1; ; tries++) {
-      const { done, joined } = updates.join(address, request.body && findWantedCommits(request.body))
+      const { done, joined } = updates.join(address, request.body && findRequestedCommits(request.body))
       // Even if the origin is down, the commit may have come from the bucket of a fleet.
       await Promise.allSettled([done])
       const response = (await copies.has(address)) ? await copies.serveUploadPack(address, request) : undefined

@@ -1,11 +1,11 @@
-import type { Usage } from '../../cache/inventory/usage.ts'
-import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
-import type { RepositoryUpdates, RepositoryUpdatesParts } from './repository-updates.ts'
-import type { Spellings } from './spellings.ts'
+import type { UsageTracker } from '../../cache/inventory/usage.ts'
+import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
+import type { RepositoryUpdater, RepositoryUpdaterParts } from './repository-updates.ts'
+import type { RepositoryCaseResolver } from './spellings.ts'
 
-export interface RepositoryParts extends Omit<RepositoryUpdatesParts, 'observer'> {
-  readonly updates: RepositoryUpdates
-  readonly caseResolver: Pick<Spellings, 'resolve'>
-  readonly usage: Pick<Usage, 'touch' | 'of'>
-  readonly pins: Pick<PinnedSets, 'isPinned' | 'setsOf' | 'refsOf' | 'unlessPinned'>
+export interface RepositoryParts extends Omit<RepositoryUpdaterParts, 'observer'> {
+  readonly updates: RepositoryUpdater
+  readonly caseResolver: Pick<RepositoryCaseResolver, 'resolve'>
+  readonly usage: Pick<UsageTracker, 'touch' | 'of'>
+  readonly pins: Pick<PinSetStore, 'isPinned' | 'setsOf' | 'refsOf' | 'unlessPinned'>
 }

@@ -1,23 +1,28 @@
 import type { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { IncomingBundle, RepositoryCopies, UpdatedCopy, UpdateOptions } from '../../upstream/repository-copies.ts'
-import { notCached, type Sources } from '../upstreams.ts'
-import type { FrozenTags } from './frozen-tags.ts'
-import type { Renames } from './renames.ts'
-import type { RepositorySpace } from './repository-space.ts'
+import type {
+  GitRepositoryStore,
+  IncomingGitBundle,
+  RepositoryUpdateOptions,
+  RepositoryUpdateResult,
+} from '../../upstream/repository-copies.ts'
+import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import type { FrozenTagStore } from './frozen-tags.ts'
+import type { RepositoryRenameStore } from './renames.ts'
+import type { RepositorySpaceTracker } from './repository-space.ts'
 
 /** Why a repository is fetched. */
-export interface FetchRequest {
+export interface RepositoryFetchRequest {
   /** Operators and jobs wait until the result is stored everywhere; clients do not. */
   readonly by: 'client' | 'operator'
   /** A release tag that may follow its origin. */
   readonly accepted?: string | undefined
-  readonly wanted?: UpdateOptions['wanted']
+  readonly wanted?: RepositoryUpdateOptions['wanted']
 }
 
 /**
  * Where copies and their frozen tags come from: the origin alone, or also the bucket of a fleet. The caller changes one
- * repository by one call at a time. Errors are those of `RepositoryCopies`, `NOT_CACHED` and `BUCKET_*`.
+ * repository by one call at a time. Errors are those of `GitRepositoryStore`, `NOT_CACHED` and `BUCKET_*`.
  */
 export interface RepositorySource {
   /** Creates a missing copy without querying the origin, if that is possible. */
@@ -37,23 +42,33 @@ export interface RepositorySource {
   listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
   /** Throws unless clients may have the copy. `failure` is that of the last fetch. */
   assertOffered?(address: RepositoryAddress, failure: MirrorError | undefined): Promise<void>
-  fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy>
-  import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy>
+  fetch(
+    address: RepositoryAddress,
+    request: RepositoryFetchRequest,
+    signal: AbortSignal,
+  ): Promise<RepositoryUpdateResult>
+  import(address: RepositoryAddress, bundle: IncomingGitBundle, signal: AbortSignal): Promise<RepositoryUpdateResult>
   /** Deletes the copy, and with `forget` its frozen tags. Returns the freed bytes. */
   purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number>
 }
 
 export interface RepositorySourceParts {
-  readonly copies: RepositoryCopies
-  readonly space: RepositorySpace
-  readonly tags: FrozenTags
-  readonly renames: Renames
-  readonly sources: Sources
+  readonly copies: GitRepositoryStore
+  readonly space: RepositorySpaceTracker
+  readonly tags: FrozenTagStore
+  readonly renames: RepositoryRenameStore
+  readonly sources: UpstreamAvailability
 }
 
 /** The source of a single mirror. */
-export function createOriginSource({ copies, space, tags, renames, sources }: RepositorySourceParts): RepositorySource {
-  const optionsFor = async (address: RepositoryAddress, signal: AbortSignal): Promise<UpdateOptions> => ({
+export function createOriginRepositorySource({
+  copies,
+  space,
+  tags,
+  renames,
+  sources,
+}: RepositorySourceParts): RepositorySource {
+  const optionsFor = async (address: RepositoryAddress, signal: AbortSignal): Promise<RepositoryUpdateOptions> => ({
     releases: await tags.read(address),
     freeze: (releases) => tags.write(address, releases).then(() => releases),
     onListed: (renamedTo) => renames.write(address, renamedTo),
@@ -61,7 +76,7 @@ export function createOriginSource({ copies, space, tags, renames, sources }: Re
   })
   return {
     async fetch(address, { accepted, wanted }, signal) {
-      if (sources.isSealed(address.host)) throw notCached(formatRepositoryAddress(address))
+      if (sources.isSealed(address.host)) throw notCachedError(formatRepositoryAddress(address))
       return await copies.update(address, { ...(await optionsFor(address, signal)), accepted, wanted })
     },
     import: async (address, bundle, signal) => await copies.import(address, bundle, await optionsFor(address, signal)),

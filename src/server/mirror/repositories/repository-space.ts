@@ -1,36 +1,36 @@
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Usage } from '../../cache/inventory/usage.ts'
-import type { SpaceObserver } from '../../cache/observer.ts'
-import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
-import type { RepositoryCopies, StoredCopy } from '../../upstream/repository-copies.ts'
+import type { UsageTracker } from '../../cache/inventory/usage.ts'
+import type { DiskSpaceObserver } from '../../cache/observer.ts'
+import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
+import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/repository-copies.ts'
 
-export interface RepositorySpaceParts {
-  readonly copies: Pick<RepositoryCopies, 'list' | 'touch' | 'delete'>
-  readonly pins: Pick<PinnedSets, 'isPinned'>
-  readonly usage: Pick<Usage, 'forget'>
-  readonly observer: Pick<SpaceObserver, 'evicted'>
+export interface RepositorySpaceTrackerParts {
+  readonly copies: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
+  readonly pins: Pick<PinSetStore, 'isPinned'>
+  readonly usage: Pick<UsageTracker, 'forget'>
+  readonly observer: Pick<DiskSpaceObserver, 'evicted'>
   /** Called with the disk space of all copies, in bytes, after every change. */
   readonly onChange: (bytes: number) => void
   readonly now: () => number
   readonly log: Log
 }
 
-export interface NamedCopy extends StoredCopy {
+export interface NamedRepositoryCopy extends StoredGitRepository {
   readonly name: string
 }
 
 /** The disk space of git repositories. Each is evicted as a whole, the least recently used one first. */
-export class RepositorySpace {
-  readonly #parts: RepositorySpaceParts
-  readonly #known = new Map<string, NamedCopy>()
+export class RepositorySpaceTracker {
+  readonly #parts: RepositorySpaceTrackerParts
+  readonly #known = new Map<string, NamedRepositoryCopy>()
   /** How many requests and fetches use a copy now. */
   readonly #uses = new Map<string, number>()
   readonly #deleting = new Map<string, Promise<unknown>>()
   #loading: Promise<void> | undefined
   #evicting: Promise<number> | undefined
 
-  constructor(parts: RepositorySpaceParts) {
+  constructor(parts: RepositorySpaceTrackerParts) {
     this.#parts = parts
   }
 
@@ -41,7 +41,7 @@ export class RepositorySpace {
   }
 
   /** The copies whose names start with `prefix`, ignoring case, sorted. A trailing space selects an exact name. */
-  async list(prefix = ''): Promise<NamedCopy[]> {
+  async list(prefix = ''): Promise<NamedRepositoryCopy[]> {
     await this.load()
     const start = prefix.toLowerCase()
     const copies = [...this.#known.values()].filter(({ name }) => `${name} `.toLowerCase().startsWith(start))
@@ -49,7 +49,7 @@ export class RepositorySpace {
   }
 
   /** The copy of a repository, if it is cached. */
-  async find(address: RepositoryAddress): Promise<NamedCopy | undefined> {
+  async find(address: RepositoryAddress): Promise<NamedRepositoryCopy | undefined> {
     await this.load()
     return this.#known.get(formatRepositoryAddress(address))
   }
@@ -103,7 +103,7 @@ export class RepositorySpace {
   async evict(unusedForMs: number): Promise<number> {
     if (this.#evicting !== undefined) return await this.#evicting
     const { pins, observer, now, log } = this.#parts
-    const isEvictable = ({ name }: NamedCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
+    const isEvictable = ({ name }: NamedRepositoryCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
     const [oldest] = [...this.#known.values()].filter(isEvictable).sort((a, b) => a.usedAt - b.usedAt)
     if (oldest === undefined || oldest.usedAt > now() - unusedForMs) return 0
     this.#evicting = this.delete(oldest.address).finally(() => {

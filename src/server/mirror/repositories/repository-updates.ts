@@ -1,14 +1,14 @@
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
-import { type Flight, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
+import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { MirrorObserver } from '../../cache/observer.ts'
-import type { IncomingBundle, MovedTag, UpdatedCopy } from '../../upstream/repository-copies.ts'
-import { repositoryNotServed } from '../view.ts'
-import type { FetchRequest, RepositorySource, RepositorySourceParts } from './repository-source.ts'
+import type { FetchObserver } from '../../cache/observer.ts'
+import type { IncomingGitBundle, MovedTag, RepositoryUpdateResult } from '../../upstream/repository-copies.ts'
+import { repositoryNotServedError } from '../view.ts'
+import type { RepositoryFetchRequest, RepositorySource, RepositorySourceParts } from './repository-source.ts'
 
 /** How long fetching a repository may take. */
 const FETCH_MS = 15 * 60_000
@@ -22,18 +22,18 @@ const MAX_REPACKS = 2
 /** Commits on no branch that one update fetches. */
 const MAX_WANTED = 64
 
-export interface RepositoryUpdatesParts extends RepositorySourceParts {
+export interface RepositoryUpdaterParts extends RepositorySourceParts {
   readonly source: RepositorySource
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
-  readonly observer: Pick<MirrorObserver, 'releaseChanged'>
+  readonly observer: Pick<FetchObserver, 'releaseChanged'>
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
 }
 
 /** The last update of a repository in this process. */
-export interface LastUpdate {
+export interface LastRepositoryUpdate {
   /** Milliseconds since 1970. */
   readonly at: number
   /** As of the last update that succeeded. */
@@ -43,11 +43,11 @@ export interface LastUpdate {
 }
 
 /** Everything that changes cached repositories. The changes of one repository run one after another. */
-export class RepositoryUpdates {
-  readonly #parts: RepositoryUpdatesParts
-  readonly #serial = new SerialByKey()
+export class RepositoryUpdater {
+  readonly #parts: RepositoryUpdaterParts
+  readonly #serial = new KeyedMutex()
   readonly #running = new Set<Promise<unknown>>()
-  readonly #flights = new SingleFlight<UpdatedCopy>()
+  readonly #flights = new SingleFlight<RepositoryUpdateResult>()
   readonly #restoring = new SingleFlight<void>()
   readonly #repacks = new SingleFlight<void>()
   readonly #clones = new ConcurrencyLimit(MAX_CLONES)
@@ -55,21 +55,21 @@ export class RepositoryUpdates {
   readonly #repackLimit = new ConcurrencyLimit(MAX_REPACKS)
   /** What clients want the next update of a repository to fetch. */
   readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
-  readonly #last = new LRUCache<string, LastUpdate>({ max: 10_000 })
+  readonly #last = new LRUCache<string, LastRepositoryUpdate>({ max: 10_000 })
   readonly #drained = new AbortController()
   readonly #stop: AbortSignal
 
-  constructor(parts: RepositoryUpdatesParts) {
+  constructor(parts: RepositoryUpdaterParts) {
     this.#parts = parts
     this.#stop = AbortSignal.any([parts.shutdown, this.#drained.signal])
   }
 
-  last(address: RepositoryAddress): LastUpdate | undefined {
+  last(address: RepositoryAddress): LastRepositoryUpdate | undefined {
     return this.#last.get(formatRepositoryAddress(address))
   }
 
   /** Starts a `fetch`, or joins the one that an earlier call started. In that case, the next one fetches `wanted`. */
-  join(address: RepositoryAddress, wanted: readonly string[] = []): Flight<UpdatedCopy> {
+  join(address: RepositoryAddress, wanted: readonly string[] = []): InFlightWork<RepositoryUpdateResult> {
     const name = formatRepositoryAddress(address)
     const all = [...new Set([...(this.#wanted.get(name) ?? []), ...wanted])].slice(0, MAX_WANTED)
     const flight = this.#flights.run(name, () => this.fetch(address, { by: 'client', wanted: all }))
@@ -82,10 +82,10 @@ export class RepositoryUpdates {
    * Clones or updates a repository.
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, `BUCKET_*`, `SHUTTING_DOWN`
    */
-  async fetch(address: RepositoryAddress, request: FetchRequest): Promise<UpdatedCopy> {
+  async fetch(address: RepositoryAddress, request: RepositoryFetchRequest): Promise<RepositoryUpdateResult> {
     const { copies, source } = this.#parts
     return await this.#update(address, async () => {
-      const update = (): Promise<UpdatedCopy> => source.fetch(address, request, this.#createTimeoutSignal())
+      const update = (): Promise<RepositoryUpdateResult> => source.fetch(address, request, this.#createTimeoutSignal())
       // Looking for changes is quick, and does not wait for clones of other repositories.
       return await ((await copies.has(address)) ? this.#getHostLimit(address.host) : this.#clones).run(update)
     })
@@ -117,9 +117,9 @@ export class RepositoryUpdates {
 
   /**
    * Adds what a bundle has.
-   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; any error from `RepositoryCopies.import`
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; any error from `GitRepositoryStore.import`
    */
-  async import(address: RepositoryAddress, bundle: IncomingBundle): Promise<UpdatedCopy> {
+  async import(address: RepositoryAddress, bundle: IncomingGitBundle): Promise<RepositoryUpdateResult> {
     return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#createTimeoutSignal()))
   }
 
@@ -165,9 +165,12 @@ export class RepositoryUpdates {
     return await done.finally(() => this.#running.delete(done))
   }
 
-  async #update(address: RepositoryAddress, run: () => Promise<UpdatedCopy>): Promise<UpdatedCopy> {
+  async #update(
+    address: RepositoryAddress,
+    run: () => Promise<RepositoryUpdateResult>,
+  ): Promise<RepositoryUpdateResult> {
     const { space, isAllowed, now, log } = this.#parts
-    if (!isAllowed(address)) throw repositoryNotServed(address)
+    if (!isAllowed(address)) throw repositoryNotServedError(address)
     const name = formatRepositoryAddress(address)
     return await this.#runExclusive(address, async () => {
       const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
@@ -211,7 +214,11 @@ export class RepositoryUpdates {
     return AbortSignal.any([this.#stop, AbortSignal.timeout(FETCH_MS)])
   }
 
-  #report(repository: string, { moved, overruled, followed }: UpdatedCopy, before: LastUpdate): void {
+  #report(
+    repository: string,
+    { moved, overruled, followed }: RepositoryUpdateResult,
+    before: LastRepositoryUpdate,
+  ): void {
     const { observer, log } = this.#parts
     for (const { tag, cached, offered } of followed)
       log.info({ repository, tag, from: cached, to: offered }, 'a tag was moved; clients get its new commit')

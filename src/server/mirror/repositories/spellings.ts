@@ -1,16 +1,16 @@
 import { LRUCache } from 'lru-cache'
 import {
-  comparablePath,
   formatRepositoryAddress,
   isPublicGitHost,
+  normalizeRepositoryPath,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { RepositoryUpdatesParts } from './repository-updates.ts'
+import type { RepositoryUpdaterParts } from './repository-updates.ts'
 
 /** Long enough for the requests of one clone. */
 const CACHE_TTL_MS = 10_000
 
-type RepositoryCaseResolverParts = Pick<RepositoryUpdatesParts, 'space' | 'tags' | 'source' | 'isAllowed'> & {
+type RepositoryCaseResolverParts = Pick<RepositoryUpdaterParts, 'space' | 'tags' | 'source' | 'isAllowed'> & {
   readonly isCaseSensitive: (host: string) => boolean
 }
 
@@ -19,7 +19,7 @@ type RepositoryCaseResolverParts = Pick<RepositoryUpdatesParts, 'space' | 'tags'
  * release tags. Names are not lowercased, because a host may accept only the original, and stored names must stay
  * valid.
  */
-export class Spellings {
+export class RepositoryCaseResolver {
   readonly #parts: RepositoryCaseResolverParts
   readonly #recent = new LRUCache<string, string>({ max: 1_000, ttl: CACHE_TTL_MS })
 
@@ -49,8 +49,8 @@ export class Spellings {
   async #findStored(address: RepositoryAddress, isLookup: boolean): Promise<string[]> {
     const { space, tags, source } = this.#parts
     const copies = await space.list(`git::https://${address.host}/`)
-    const wanted = comparablePath(address.path)
-    const isSame = (path: string): boolean => comparablePath(path) === wanted
+    const wanted = normalizeRepositoryPath(address.path)
+    const isSame = (path: string): boolean => normalizeRepositoryPath(path) === wanted
     const local = [...copies.map((copy) => copy.address.path), ...(await tags.listCaseVariants(address))].filter(isSame)
     // A variant that is mistaken for a new repository would get a second set of release tags.
     const shared = (await source.listShared?.(address.host, { isRequired: local.length === 0 && !isLookup })) ?? []

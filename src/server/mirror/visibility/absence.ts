@@ -1,7 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
-import { formatObjection, type Objection } from '../../policy/policy.ts'
-import { notCached, type Sources } from '../upstreams.ts'
+import { formatPolicyViolation, type PolicyViolation } from '../../policy/policy.ts'
+import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
 
 /** The errors and notices for items that are hidden or missing. */
 
@@ -10,28 +10,32 @@ const NOT_FOUND_CODES = { provider: 'PROVIDER_NOT_FOUND', module: 'MODULE_NOT_FO
 
 /** The cause of the error for a hidden item. Only operators see it, because it may name patterns and keys. */
 export class HiddenByPolicy extends Error {
-  readonly rule: Objection['rule']
+  readonly rule: PolicyViolation['rule']
 
-  constructor(violation: Objection) {
-    super(`hidden by ${formatObjection(violation)}`)
+  constructor(violation: PolicyViolation) {
+    super(`hidden by ${formatPolicyViolation(violation)}`)
     this.rule = violation.rule
   }
 }
 
 /** The full address, with the version if there is one. */
-export function nameOf(item: ItemScope): string {
+export function formatAddressAndVersion(item: ItemScope): string {
   return item.version === undefined ? formatItemAddress(item) : `${formatItemAddress(item)} ${item.version}`
 }
 
 /** Hidden and nonexistent items get the same error. Only the log shows the cause. */
-export function absent(item: ItemScope, cause: Error, { sources }: { sources: Sources }): MirrorError {
-  if (sources.isSealed(item.address.hostname)) return Object.assign(notCached(formatItemName(item)), { cause })
-  const message = `${nameOf(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator the request id`
-  return notFound(item, message, cause)
+export function hiddenOrMissingError(
+  item: ItemScope,
+  cause: Error,
+  { sources }: { sources: UpstreamAvailability },
+): MirrorError {
+  if (sources.isSealed(item.address.hostname)) return Object.assign(notCachedError(formatItemName(item)), { cause })
+  const message = `${formatAddressAndVersion(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator the request id`
+  return addressOrVersionNotFoundError(item, message, cause)
 }
 
 /** The error with the code that fits an item. */
-export function notFound(item: ItemScope, message: string, cause?: Error): MirrorError {
+export function addressOrVersionNotFoundError(item: ItemScope, message: string, cause?: Error): MirrorError {
   const address = formatItemAddress(item)
   const { kind, version } = item
   if (version !== undefined) return new MirrorError('VERSION_NOT_FOUND', message, { address, version }, cause)
@@ -39,13 +43,13 @@ export function notFound(item: ItemScope, message: string, cause?: Error): Mirro
 }
 
 /** Says when a version appears. `until` is in milliseconds since 1970. */
-export function waitingNotice(item: ItemScope, until: number): string {
+export function formatTooNewNotice(item: ItemScope, until: number): string {
   const time = new Date(until).toISOString()
   const when = `on ${time.slice(0, 10)} at ${time.slice(11, 16)} UTC`
-  return `${nameOf(item)} ${TOO_NEW}. It becomes available ${when}.`
+  return `${formatAddressAndVersion(item)} ${TOO_NEW}. It becomes available ${when}.`
 }
 
 /** True for the error of a version list whose allowed versions are all too new. */
-export function isWaitingNotice(error: unknown): boolean {
+export function isTooNewError(error: unknown): boolean {
   return error instanceof Error && error.cause instanceof HiddenByPolicy && error.message.includes(TOO_NEW)
 }

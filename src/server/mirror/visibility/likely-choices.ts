@@ -1,8 +1,8 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFound, isRefusal } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundError, isVerificationError } from '../../../base/errors.ts'
 import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { Call } from '../call.ts'
+import type { RequestContext } from '../call.ts'
 
 /** Older release lines rarely get new versions. */
 const MAX_MAJORS = 3
@@ -19,9 +19,9 @@ const RESERVE_MS = 1_000
  * `waiting` versions are checked too, because the registry may have an earlier date. Both lists are ascending. Returns
  * false if the origin failed or time ran out.
  */
-export async function researchLikelyChoices(
+export async function checkLikelyChosenVersions(
   { candidates, waiting }: { candidates: readonly Version[]; waiting: readonly Version[] },
-  { deadline }: Call,
+  { deadline }: RequestContext,
   check: (version: Version) => Promise<'passes' | 'hidden'>,
 ): Promise<boolean> {
   const limit = new ConcurrencyLimit(MAX_CONCURRENT_CHECKS)
@@ -32,7 +32,7 @@ export async function researchLikelyChoices(
         return hasFailed || deadline.signal.aborted || (await check(version)) === 'passes'
       } catch (error) {
         if (!isMirrorError(error)) throw error
-        hasFailed ||= !isNotFound(error) && !isRefusal(error)
+        hasFailed ||= !isNotFoundError(error) && !isVerificationError(error)
         return hasFailed
       }
     })

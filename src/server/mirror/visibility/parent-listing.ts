@@ -1,25 +1,25 @@
 import { isMirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { EXPLAIN_PATH } from '../../../terraform/protocol/missing-version.ts'
+import { EXPLAIN_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { alsoWhile, type CacheResult, type Call } from '../call.ts'
-import type { Sources } from '../upstreams.ts'
+import { addValidityCondition, type CacheResult, type RequestContext } from '../call.ts'
+import type { UpstreamAvailability } from '../upstreams.ts'
 
 /** The version lists of one kind. */
 interface Lists<Address> {
-  list(address: Address, call: Call): Promise<CacheResult<readonly Version[]>>
-  getVersion(id: { address: Address; version: Version }, call: Call): Promise<unknown>
+  list(address: Address, call: RequestContext): Promise<CacheResult<readonly Version[]>>
+  getVersion(id: { address: Address; version: Version }, call: RequestContext): Promise<unknown>
 }
 
 /**
  * In a sidecar, runs `work` only if the parent's last list has the version, so its bans also cover cached files.
  * @throws MirrorError the parent's reason why the item is missing; any error from `lists` or `work`
  */
-export async function ifParentLists<Item extends ItemVersion, T>(
+export async function runIfListedByParent<Item extends ItemVersion, T>(
   item: Item,
-  call: Call,
-  { lists, sources }: { lists: Lists<Item['address']>; sources: Sources },
+  call: RequestContext,
+  { lists, sources }: { lists: Lists<Item['address']>; sources: UpstreamAvailability },
   work: () => Promise<CacheResult<T>>,
 ): Promise<CacheResult<T>> {
   const parent = sources.parentOf?.(item.address.hostname)
@@ -27,13 +27,13 @@ export async function ifParentLists<Item extends ItemVersion, T>(
   try {
     const listed = await lists.list(item.address, call)
     if (!listed.value.includes(item.version)) await lists.getVersion(item, call)
-    return alsoWhile(await work(), listed.isCurrent ?? never)
+    return addValidityCondition(await work(), listed.isCurrent ?? never)
   } catch (error) {
     if (!isUnexplainedMiss(error)) throw error
     // Only the parent knows whether it is banned or not cached. The request also puts it on the parent's wanted list.
     const query = new URLSearchParams({ version: item.version })
     if (item.platform !== undefined) query.set('platform', formatPlatform(item.platform))
-    const path = `${EXPLAIN_PATH}${encodeURI(formatItemAddress(item))}?${query}`
+    const path = `${EXPLAIN_VERSION_PATH}${encodeURI(formatItemAddress(item))}?${query}`
     await parent.assertHas(path, { signal: call.deadline.signal, hops: call.hops })
     throw error
   }

@@ -1,50 +1,56 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFound, isRefusal } from '../../../base/errors.ts'
-import { matchesAddress } from '../../../terraform/protocol/address-pattern.ts'
+import { isMirrorError, isNotFoundError, isVerificationError } from '../../../base/errors.ts'
+import { matchesAddressPattern } from '../../../terraform/protocol/address-pattern.ts'
 import {
   formatItemAddress,
   type ItemAddress,
   type ItemScope,
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   findExactVersion,
-  intersect,
-  lowestMatching,
+  intersectConstraints,
+  lowestPossibleVersion,
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import {
-  isEnforced,
-  judgeAddress,
-  judgeRepository,
-  judgeUnverified,
-  judgeVersion,
-  minimumAgeOf,
-  type Objection,
+  findAddressViolations,
+  findRepositoryViolations,
+  findUnknownAgeViolations,
+  findVersionViolations,
+  getMatchingSignerRules,
+  getMinimumVersionAge,
+  isViolationEnforced,
   type Policy,
-  signerRules,
-  type VersionFacts,
+  type PolicyViolation,
+  type VersionProvenance,
 } from '../../policy/policy.ts'
-import type { CacheResult, Call } from '../call.ts'
-import type { Sources } from '../upstreams.ts'
-import type { Filter, Listing } from '../view.ts'
-import { absent, HiddenByPolicy, nameOf, notFound, waitingNotice } from './absence.ts'
-import { researchLikelyChoices } from './likely-choices.ts'
-import type { ObjectionReport } from './objection-report.ts'
-import type { Needs, VersionResearch } from './version-research.ts'
+import type { CacheResult, RequestContext } from '../call.ts'
+import type { UpstreamAvailability } from '../upstreams.ts'
+import type { FilterableVersionList, VisibilityFilter } from '../view.ts'
+import {
+  addressOrVersionNotFoundError,
+  formatAddressAndVersion,
+  formatTooNewNotice,
+  HiddenByPolicy,
+  hiddenOrMissingError,
+} from './absence.ts'
+import { checkLikelyChosenVersions } from './likely-choices.ts'
+import type { PolicyViolationReporter } from './objection-report.ts'
+import type { RequiredVersionFacts, VersionProvenanceLookup } from './version-research.ts'
 
 export interface PolicyFilterParts {
-  readonly provenance: VersionResearch
-  readonly report: ObjectionReport
-  readonly sources: Sources
+  readonly provenance: VersionProvenanceLookup
+  readonly report: PolicyViolationReporter
+  readonly sources: UpstreamAvailability
   readonly now: () => number
 }
 
 /** Allows what all of its policies allow. Rules about names apply before anything is looked up. */
-export class PolicyFilter implements Filter {
+export class PolicyFilter implements VisibilityFilter {
   readonly isEnforced: boolean
   readonly #policies: readonly Policy[]
   readonly #enforced: readonly Policy[]
@@ -57,11 +63,15 @@ export class PolicyFilter implements Filter {
     this.#parts = parts
   }
 
-  async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>> {
+  async list<Document>(
+    item: ItemAddress,
+    call: RequestContext,
+    listing: FilterableVersionList<Document>,
+  ): Promise<CacheResult<Document>> {
     const { provenance, report, now } = this.#parts
     const addressViolations = this.evaluateAddress(item)
     this.#enforce(item, addressViolations)
-    report.requested(nameOf(item), addressViolations)
+    report.requested(formatAddressAndVersion(item), addressViolations)
     const { isCurrent, ...result } = await this.#maskNotFound(item, listing.get())
     const versions = listing.getVersions(result.value)
     const unverified = new Set<Version>()
@@ -70,22 +80,26 @@ export class PolicyFilter implements Filter {
     const isUnchanged = provenance.whileUnchanged()
     const violationsByVersion = await this.evaluateVersions(item, versions)
     const address = formatItemAddress(item)
-    for (const version of findProgram(address) ? await this.listUndated(item, [...unverified]) : [])
+    for (const version of findProgramByAddress(address) ? await this.listUndated(item, [...unverified]) : [])
       violationsByVersion
         .get(version)
-        ?.push(...this.#enforced.flatMap((policy) => judgeUnverified(policy, address, version)))
+        ?.push(...this.#enforced.flatMap((policy) => findUnknownAgeViolations(policy, address, version)))
     for (const [version, violations] of violationsByVersion)
-      report.listed(nameOf({ ...item, version }), violations.filter(isWorthLogging))
-    const visible = versions.filter((version) => !violationsByVersion.get(version)?.some(isEnforced))
+      report.listed(formatAddressAndVersion({ ...item, version }), violations.filter(isWorthLogging))
+    const visible = versions.filter((version) => !violationsByVersion.get(version)?.some(isViolationEnforced))
     const waiting = findWaiting(violationsByVersion)
-    const notices = waiting.map(({ version, until }) => waitingNotice({ ...item, version }, until))
+    const notices = waiting.map(({ version, until }) => formatTooNewNotice({ ...item, version }, until))
     const [next] = waiting
     if (visible.length === 0 && next !== undefined) {
       const denied = { ...item, version: next.version }
       const violations = violationsByVersion.get(next.version) ?? []
-      report.requested(nameOf(denied), violations)
-      const violation = violations.find(isEnforced)
-      throw notFound(item, waitingNotice(denied, next.until), violation && new HiddenByPolicy(violation))
+      report.requested(formatAddressAndVersion(denied), violations)
+      const violation = violations.find(isViolationEnforced)
+      throw addressOrVersionNotFoundError(
+        item,
+        formatTooNewNotice(denied, next.until),
+        violation && new HiddenByPolicy(violation),
+      )
     }
     if (visible.length === 0) this.#enforce(item, [...violationsByVersion.values()].at(-1) ?? [])
     const value = listing.filter(result.value, new Set(visible), notices)
@@ -96,7 +110,7 @@ export class PolicyFilter implements Filter {
 
   async version<T>(
     item: ItemVersion,
-    call: Call | undefined,
+    call: RequestContext | undefined,
     work: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>> {
     const { provenance, report, now } = this.#parts
@@ -116,7 +130,7 @@ export class PolicyFilter implements Filter {
       const versionViolations = (await this.evaluateVersions(item, [item.version])).get(item.version) ?? []
       const violations = [...addressViolations, ...versionViolations]
       this.#enforce(item, violations)
-      report.requested(nameOf(item), violations)
+      report.requested(formatAddressAndVersion(item), violations)
       // A response that is served from memory would not be reported again.
       if (isCurrent === undefined || violations.length > 0) return result
       return { ...result, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
@@ -129,46 +143,48 @@ export class PolicyFilter implements Filter {
   allowsRepository(address: RepositoryAddress): boolean {
     const violations = this.evaluateRepository(address)
     this.#parts.report.requested(formatRepositoryAddress(address), violations)
-    return !violations.some(isEnforced)
+    return !violations.some(isViolationEnforced)
   }
 
   allowsAddress(item: ItemAddress): boolean {
-    return !this.evaluateAddress(item).some(isEnforced)
+    return !this.evaluateAddress(item).some(isViolationEnforced)
   }
 
   narrowConstraint(item: ItemAddress, wanted: VersionConstraint): VersionConstraint | undefined {
     const address = formatItemAddress(item)
     const rules = this.#enforced.flatMap(({ versions }) =>
-      versions.filter((rule) => matchesAddress(rule.pattern, address)),
+      versions.filter((rule) => matchesAddressPattern(rule.pattern, address)),
     )
-    const narrowed = findExactVersion(wanted) ? wanted : rules.map((rule) => rule.constraint).reduce(intersect, wanted)
-    const version = lowestMatching(narrowed)
-    const isAllowed = version !== undefined && !this.#evaluate(item, { version }).some(isEnforced)
+    const narrowed = findExactVersion(wanted)
+      ? wanted
+      : rules.map((rule) => rule.constraint).reduce(intersectConstraints, wanted)
+    const version = lowestPossibleVersion(narrowed)
+    const isAllowed = version !== undefined && !this.#evaluate(item, { version }).some(isViolationEnforced)
     return isAllowed && this.allowsAddress(item) ? narrowed : undefined
   }
 
   /** Fetches the dates and signers that `evaluateVersions` needs, until the deadline. Never rejects. */
-  async fetchProvenance(item: ItemVersion, call: Call): Promise<void> {
+  async fetchProvenance(item: ItemVersion, call: RequestContext): Promise<void> {
     const required = getRequiredFacts(this.#policies, item)
     if (required !== undefined)
       await settledWithin(this.#parts.provenance.get(item, required, call), call.deadline.remainingMs())
   }
 
   /** The violations of a provider or module as a whole. Reports nothing. */
-  evaluateAddress(item: ItemAddress): Objection[] {
-    return this.#policies.flatMap((policy) => judgeAddress(policy, item))
+  evaluateAddress(item: ItemAddress): PolicyViolation[] {
+    return this.#policies.flatMap((policy) => findAddressViolations(policy, item))
   }
 
   /** The violations of a git repository. Reports nothing. */
-  evaluateRepository(address: RepositoryAddress): Objection[] {
-    return this.#policies.flatMap((policy) => judgeRepository(policy, address))
+  evaluateRepository(address: RepositoryAddress): PolicyViolation[] {
+    return this.#policies.flatMap((policy) => findRepositoryViolations(policy, address))
   }
 
   /**
    * The violations of each version, without those of the address. Uses only cached data, and reports nothing.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async evaluateVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
+  async evaluateVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, PolicyViolation[]>> {
     const known =
       getRequiredFacts(this.#policies, withoutVersion(item)) === undefined
         ? versions.map((version) => ({ version }))
@@ -183,43 +199,43 @@ export class PolicyFilter implements Filter {
     return known.filter(({ releasedAt }) => !releasedAt).map(({ version }) => version)
   }
 
-  #evaluate(item: ItemAddress, facts: VersionFacts): Objection[] {
+  #evaluate(item: ItemAddress, facts: VersionProvenance): PolicyViolation[] {
     const address = formatItemAddress(item)
-    return this.#policies.flatMap((policy) => judgeVersion(policy, address, facts, this.#parts.now()))
+    return this.#policies.flatMap((policy) => findVersionViolations(policy, address, facts, this.#parts.now()))
   }
 
   /** False if the origin failed or time ran out. Adds the versions that fail verification to `unverified`. */
   async #checkLikelyVersions(
     item: ItemAddress,
     versions: readonly Version[],
-    call: Call,
+    call: RequestContext,
     unverified: Set<Version>,
   ): Promise<boolean> {
     const { provenance, sources } = this.#parts
     if (getRequiredFacts(this.#enforced, withoutVersion(item)) === undefined || sources.isSealed(item.address.hostname))
       return true
-    const candidates = versions.filter((version) => !this.#evaluate(item, { version }).some(isEnforced))
+    const candidates = versions.filter((version) => !this.#evaluate(item, { version }).some(isViolationEnforced))
     const waiting = findWaiting(await this.evaluateVersions(item, candidates)).map(({ version }) => version)
-    return await researchLikelyChoices({ candidates, waiting }, call, async (version) => {
+    return await checkLikelyChosenVersions({ candidates, waiting }, call, async (version) => {
       const required = getRequiredFacts(this.#enforced, { ...item, version })
       if (required === undefined) return 'passes'
       const facts = await provenance.get({ ...item, version }, required, call).catch((error: unknown) => {
-        if (isRefusal(error)) unverified.add(version)
+        if (isVerificationError(error)) unverified.add(version)
         throw error
       })
-      return this.#evaluate(item, facts).some(isEnforced) ? 'hidden' : 'passes'
+      return this.#evaluate(item, facts).some(isViolationEnforced) ? 'hidden' : 'passes'
     })
   }
 
-  #enforce(item: ItemScope, violations: readonly Objection[]): void {
-    const violation = violations.find(isEnforced)
+  #enforce(item: ItemScope, violations: readonly PolicyViolation[]): void {
+    const violation = violations.find(isViolationEnforced)
     if (violation === undefined) return
-    this.#parts.report.requested(nameOf(item), violations)
+    this.#parts.report.requested(formatAddressAndVersion(item), violations)
     const [cause, until] = [new HiddenByPolicy(violation), findExpiry(violations)]
     // Installers show only this error. For providers and modules, `exec` requests an explanation.
-    if (Number.isFinite(until) && findProgram(formatItemAddress(item)))
-      throw notFound(item, waitingNotice(item, until), cause)
-    throw absent(item, cause, this.#parts)
+    if (Number.isFinite(until) && findProgramByAddress(formatItemAddress(item)))
+      throw addressOrVersionNotFoundError(item, formatTooNewNotice(item, until), cause)
+    throw hiddenOrMissingError(item, cause, this.#parts)
   }
 
   /** Replaces the origin's "not found" message, which would let callers distinguish missing from hidden items. */
@@ -228,16 +244,18 @@ export class PolicyFilter implements Filter {
       return await work
     } catch (error) {
       if (!this.isEnforced || !isMirrorError(error) || error.code === 'PLATFORM_NOT_FOUND') throw error
-      throw error.code === 'NOT_CACHED' || isNotFound(error) ? absent(item, error, this.#parts) : error
+      throw error.code === 'NOT_CACHED' || isNotFoundError(error)
+        ? hiddenOrMissingError(item, error, this.#parts)
+        : error
     }
   }
 }
 
 /** Undefined if the number of a version is enough to decide. */
-function getRequiredFacts(policies: readonly Policy[], item: ItemScope): Needs | undefined {
+function getRequiredFacts(policies: readonly Policy[], item: ItemScope): RequiredVersionFacts | undefined {
   const address = formatItemAddress(item)
-  const age = policies.some((policy) => minimumAgeOf(policy, address, item.version) > 0)
-  const signers = policies.some((policy) => signerRules(policy, address).length > 0)
+  const age = policies.some((policy) => getMinimumVersionAge(policy, address, item.version) > 0)
+  const signers = policies.some((policy) => getMatchingSignerRules(policy, address).length > 0)
   return age || signers ? { age, signers } : undefined
 }
 
@@ -247,13 +265,13 @@ function withoutVersion(item: ItemAddress): ItemScope {
 }
 
 /** The effect of the other rules is obvious from the configuration, and can cover hundreds of versions. */
-function isWorthLogging({ rule }: Objection): boolean {
+function isWorthLogging({ rule }: PolicyViolation): boolean {
   return rule === 'minimumAge' || rule === 'signers'
 }
 
 /** The versions that are hidden only by their age, and when each appears. */
 function findWaiting(
-  violationsByVersion: ReadonlyMap<Version, readonly Objection[]>,
+  violationsByVersion: ReadonlyMap<Version, readonly PolicyViolation[]>,
 ): { version: Version; until: number }[] {
   return [...violationsByVersion].flatMap(([version, violations]) => {
     const until = findExpiry(violations)
@@ -262,8 +280,8 @@ function findWaiting(
 }
 
 /** When the last enforced violation expires. Not finite if there is none, or if one is permanent. */
-function findExpiry(violations: readonly Objection[]): number {
-  return Math.max(...violations.filter(isEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
+function findExpiry(violations: readonly PolicyViolation[]): number {
+  return Math.max(...violations.filter(isViolationEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
 }
 
 /** A top-level function, so that the closure does not retain the response. */

@@ -1,29 +1,29 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
-import { findKind } from '../../../terraform/protocol/item-address.ts'
+import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import type { OriginList } from '../origin-lists.ts'
+import type { OriginVersionList } from '../origin-lists.ts'
 
 /** The dates of the versions of one provider or module, in milliseconds since 1970. */
-export const History = z.object({
+export const VersionDatesRecord = z.object({
   format: z.literal(1),
   /** When each version was first seen in the origin's list; 0 for those of the first list. Missing before that list. */
   appeared: z.record(z.string(), z.number()).optional(),
   /** When the registry says that a version was published; null if it was queried and gives no date. */
   published: z.record(z.string(), z.number().nullable()),
 })
-export type History = z.infer<typeof History>
+export type VersionDatesRecord = z.infer<typeof VersionDatesRecord>
 
-const NO_DATES: History = { format: 1, published: {} }
+const NO_DATES: VersionDatesRecord = { format: 1, published: {} }
 
 /** The dates that the other replicas of a fleet know. */
-export interface FleetHistory {
+export interface FleetVersionDateSync {
   /** True if the last exchange was long ago. */
   isDue(key: RecordKey): boolean
   /**
@@ -33,15 +33,15 @@ export interface FleetHistory {
    */
   exchange(
     key: RecordKey,
-    own: History,
-    options: { change: (history: History) => History; isNeeded: boolean },
-  ): Promise<History>
+    own: VersionDatesRecord,
+    options: { change: (history: VersionDatesRecord) => VersionDatesRecord; isNeeded: boolean },
+  ): Promise<VersionDatesRecord>
 }
 
-export interface VersionHistoryParts {
+export interface VersionDateStoreParts {
   readonly records: RecordStore
   /** Dates are shared only while a policy needs them. */
-  readonly fleet: () => FleetHistory
+  readonly fleet: () => FleetVersionDateSync
   readonly now: () => number
   readonly log: Log
 }
@@ -50,14 +50,14 @@ export interface VersionHistoryParts {
  * Stores when versions first appeared and were published, by the full address of their provider or module. The dates
  * survive eviction and restarts, so that the minimum age does not start over.
  */
-export class VersionHistory {
-  readonly #parts: VersionHistoryParts
-  readonly #loaded = new LRUCache<string, History>({ max: 1_000 })
-  readonly #serial = new SerialByKey()
+export class VersionDateStore {
+  readonly #parts: VersionDateStoreParts
+  readonly #loaded = new LRUCache<string, VersionDatesRecord>({ max: 1_000 })
+  readonly #serial = new KeyedMutex()
   readonly #exchanges = new SingleFlight<void>()
   #revision = 0
 
-  constructor(parts: VersionHistoryParts) {
+  constructor(parts: VersionDateStoreParts) {
     this.#parts = parts
   }
 
@@ -69,7 +69,7 @@ export class VersionHistory {
   /**
    * @throws MirrorError `STORAGE_FAILED`; `BUCKET_*` if a replica has never read the dates of its fleet, and cannot now
    */
-  async get(address: string): Promise<History> {
+  async get(address: string): Promise<VersionDatesRecord> {
     const name = normalizeAddress(address)
     if (this.#parts.fleet().isDue(toRecordKey(name)))
       await this.#exchanges.run(name, () => this.#change(address, (same) => same)).done
@@ -80,7 +80,7 @@ export class VersionHistory {
    * Records the new versions in an origin's list. `before` is the previous list.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  observe(address: string, list: OriginList, before: OriginList | undefined): Promise<void> {
+  observe(address: string, list: OriginVersionList, before: OriginVersionList | undefined): Promise<void> {
     return this.#change(address, (history) => {
       // Versions that are in `before` but not in the history were listed while no policy needed dates.
       const old = before ?? (history.appeared === undefined ? list : { versions: [], problems: [] })
@@ -94,7 +94,7 @@ export class VersionHistory {
    * Records the dates in a list, unless a version has one already.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  keepFirstDates(address: string, { versions }: OriginList): Promise<void> {
+  keepFirstDates(address: string, { versions }: OriginVersionList): Promise<void> {
     const dates = Object.fromEntries(versions.map(({ version, publishedAt }) => [version, publishedAt ?? null]))
     return this.#change(address, (history) => ({ ...history, published: { ...dates, ...history.published } }))
   }
@@ -107,7 +107,7 @@ export class VersionHistory {
     return this.#change(address, (history) => ({ ...history, published: { ...history.published, [version]: at } }))
   }
 
-  #change(address: string, change: (history: History) => History): Promise<void> {
+  #change(address: string, change: (history: VersionDatesRecord) => VersionDatesRecord): Promise<void> {
     const { records, log } = this.#parts
     const name = normalizeAddress(address)
     return this.#serial.run(name, async () => {
@@ -126,8 +126,8 @@ export class VersionHistory {
     })
   }
 
-  async #load(name: string): Promise<History> {
-    const known = this.#loaded.get(name) ?? (await readStoredRecord(this.#parts, toRecordKey(name), History))
+  async #load(name: string): Promise<VersionDatesRecord> {
+    const known = this.#loaded.get(name) ?? (await readStoredRecord(this.#parts, toRecordKey(name), VersionDatesRecord))
     const history = known ?? NO_DATES
     this.#loaded.set(name, history)
     return history
@@ -140,9 +140,9 @@ function normalizeAddress(address: string): string {
 }
 
 function toRecordKey(name: string): RecordKey {
-  return ['history', `${findKind(name)}s`, ...name.split('/')]
+  return ['history', `${detectItemKind(name)}s`, ...name.split('/')]
 }
 
-function datedAt(at: number, { versions }: OriginList): Record<string, number> {
+function datedAt(at: number, { versions }: OriginVersionList): Record<string, number> {
   return Object.fromEntries(versions.map(({ version }) => [version, at]))
 }

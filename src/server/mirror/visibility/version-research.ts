@@ -1,27 +1,27 @@
 import { LRUCache } from 'lru-cache'
 import { createDeadline, settledWithin } from '../../../base/concurrency/deadline.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
 import type { JsonObject } from '../../../base/json.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
 import {
-  forAddress,
+  dispatchByItemKind,
   formatItemAddress,
   type ItemAddress,
   type ItemVersion,
-  type PerKind,
+  type PerItemKind,
 } from '../../../terraform/protocol/item-address.ts'
 import { readPublishedAt } from '../../../terraform/protocol/version-list.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { VersionFacts } from '../../policy/policy.ts'
+import type { VersionProvenance } from '../../policy/policy.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
-import type { Call } from '../call.ts'
-import type { OriginList, RememberedList } from '../origin-lists.ts'
-import { waitFor } from '../patience.ts'
-import type { Release } from '../providers/release-record.ts'
-import type { Sources } from '../upstreams.ts'
-import { nameOf } from './absence.ts'
-import type { VersionHistory } from './version-history.ts'
+import type { RequestContext } from '../call.ts'
+import type { CachedVersionListState, OriginVersionList } from '../origin-lists.ts'
+import { awaitOriginOrTimeout } from '../patience.ts'
+import type { ReleaseRecord } from '../providers/release-record.ts'
+import type { UpstreamAvailability } from '../upstreams.ts'
+import { formatAddressAndVersion } from './absence.ts'
+import type { VersionDateStore } from './version-history.ts'
 
 /** How long a request for something cached waits for its date. */
 const GRACE_MS = 1_500
@@ -32,30 +32,30 @@ const MAX_WAIT_MS = 3_000
 const BACK_OFF_MS = 10_000
 
 /** What the origin and the cache know about the versions of one address. Policies do not apply here. */
-export interface KnownVersions {
-  peekList(): Promise<RememberedList<OriginList>>
+export interface VersionMetadataSource {
+  peekList(): Promise<CachedVersionListState<OriginVersionList>>
   /** See `VersionListCache.getVersion`. */
-  getListed(version: Version, call: Call): Promise<{ readonly spelling: string }>
+  getListed(version: Version, call: RequestContext): Promise<{ readonly spelling: string }>
   /** True if the files of this version can no longer change, because a copy was cached. */
   isCached(version: Version): Promise<boolean>
   /** The registry's description of a version; undefined if the origin is sealed. */
   fetchDetails(spelling: string, request: UpstreamRequest): Promise<JsonObject> | undefined
   /** Only for signed kinds: the recorded releases among these versions. */
-  findReleases?(versions: readonly Version[]): Promise<Map<Version, Release | undefined>>
+  findReleases?(versions: readonly Version[]): Promise<Map<Version, ReleaseRecord | undefined>>
   /** Only for signed kinds: as `ReleaseCache.get`. */
-  getRelease?(version: Version, call: Call): Promise<Release>
+  getRelease?(version: Version, call: RequestContext): Promise<ReleaseRecord>
 }
 
-export interface VersionResearchParts {
-  readonly history: VersionHistory
-  readonly kinds: PerKind<KnownVersions>
-  readonly sources: Sources
+export interface VersionProvenanceLookupParts {
+  readonly history: VersionDateStore
+  readonly kinds: PerItemKind<VersionMetadataSource>
+  readonly sources: UpstreamAvailability
   readonly shutdown: AbortSignal
   readonly now: () => number
 }
 
 /** Which facts the policies look at. */
-export interface Needs {
+export interface RequiredVersionFacts {
   readonly age: boolean
   readonly signers: boolean
   /** A recorded release that may still change is checked with its origin. */
@@ -63,21 +63,21 @@ export interface Needs {
 }
 
 /** Finds out when versions were released and who signed them. */
-export class VersionResearch {
-  readonly #parts: VersionResearchParts
+export class VersionProvenanceLookup {
+  readonly #parts: VersionProvenanceLookupParts
   readonly #flights = new SingleFlight<MirrorError | undefined>()
   readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 5_000 })
   /** The dates in each list. Jobs look up thousands of versions in the same list. */
-  readonly #listedDates = new WeakMap<OriginList['versions'], Map<Version, number | undefined>>()
+  readonly #listedDates = new WeakMap<OriginVersionList['versions'], Map<Version, number | undefined>>()
 
-  constructor(parts: VersionResearchParts) {
+  constructor(parts: VersionProvenanceLookupParts) {
     this.#parts = parts
   }
 
   /** What is known without querying the origin, in the order of `versions`. @throws MirrorError `STORAGE_FAILED` */
-  async find(item: ItemAddress, versions: readonly Version[]): Promise<VersionFacts[]> {
+  async find(item: ItemAddress, versions: readonly Version[]): Promise<VersionProvenance[]> {
     const dates = await this.#findDates(item)
-    const releases = await forAddress(this.#parts.kinds, item).findReleases?.(versions)
+    const releases = await dispatchByItemKind(this.#parts.kinds, item).findReleases?.(versions)
     return versions.map((version) => toProvenance(version, dates, releases?.get(version)))
   }
 
@@ -91,8 +91,8 @@ export class VersionResearch {
    * @throws the same errors as `ReleaseCache.get` and `VersionListCache.getVersion`; only `STORAGE_FAILED` if the
    *   version is cached
    */
-  async get(item: ItemVersion, required: Needs, call: Call): Promise<VersionFacts> {
-    const source = forAddress(this.#parts.kinds, item)
+  async get(item: ItemVersion, required: RequiredVersionFacts, call: RequestContext): Promise<VersionProvenance> {
+    const source = dispatchByItemKind(this.#parts.kinds, item)
     const isCached = await source.isCached(item.version)
     let release = (await source.findReleases?.([item.version]))?.get(item.version)
     const isSealed = this.#parts.sources.isSealed(item.address.hostname)
@@ -107,8 +107,8 @@ export class VersionResearch {
     const facts = toProvenance(item.version, dates, release)
     if (dateFetch === undefined || isCached || facts.releasedAt !== 0) return facts
     // A version without any date counts as old, and an outage must not cause that.
-    const failure = await waitFor(dateFetch.done, call.deadline.signal, {
-      name: nameOf(item),
+    const failure = await awaitOriginOrTimeout(dateFetch.done, call.deadline.signal, {
+      name: formatAddressAndVersion(item),
       hostname: item.address.hostname,
     })
     if (failure !== undefined) throw failure
@@ -128,15 +128,15 @@ export class VersionResearch {
   }
 
   /** Undefined if the registry has responded before. `done` gives the reason if it fails to respond. */
-  async #startDateFetch(item: ItemVersion, call: Call, isCached: boolean) {
+  async #startDateFetch(item: ItemVersion, call: RequestContext, isCached: boolean) {
     const { kinds, now } = this.#parts
     // A version that the last list did not have gets the time of its appearance here.
-    if (!isCached) await forAddress(kinds, item).getListed(item.version, call)
+    if (!isCached) await dispatchByItemKind(kinds, item).getListed(item.version, call)
     if ((await this.#findDates(item)).publishedAt(item.version) !== undefined) return undefined
-    const name = nameOf(item)
+    const name = formatAddressAndVersion(item)
     return this.#flights.run(name, async () => {
       const failure = this.#failures.get(name)
-      if (failure !== undefined && isYoung(now() - failure.at, BACK_OFF_MS)) return failure.error
+      if (failure !== undefined && isFresh(now() - failure.at, BACK_OFF_MS)) return failure.error
       try {
         await this.#fetchDate(item, call)
         return undefined
@@ -148,9 +148,9 @@ export class VersionResearch {
     })
   }
 
-  async #fetchDate(item: ItemVersion, { hops }: Call): Promise<void> {
+  async #fetchDate(item: ItemVersion, { hops }: RequestContext): Promise<void> {
     const { history, kinds, shutdown } = this.#parts
-    const source = forAddress(kinds, item)
+    const source = dispatchByItemKind(kinds, item)
     const deadline = createDeadline(FETCH_TIMEOUT_MS)
     const { spelling } = await source.getListed(item.version, { deadline, hops })
     const request = { signal: AbortSignal.any([deadline.signal, shutdown]), hops }
@@ -162,7 +162,7 @@ export class VersionResearch {
 
   async #findDates(item: ItemAddress): Promise<Dates> {
     const { history, kinds } = this.#parts
-    const { found } = await forAddress(kinds, item).peekList()
+    const { found } = await dispatchByItemKind(kinds, item).peekList()
     const listed = found !== undefined && 'list' in found ? found.list.versions : []
     const listedDates =
       this.#listedDates.get(listed) ?? new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
@@ -180,7 +180,7 @@ export class VersionResearch {
 function hasNoDetails(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   if (error.code === 'UPSTREAM_INVALID') return true
-  if (!error.is('UPSTREAM_STATUS')) return isNotFound(error)
+  if (!error.is('UPSTREAM_STATUS')) return isNotFoundError(error)
   return [400, 401, 403, 405, 410, 501].includes(error.fields.upstreamStatus)
 }
 
@@ -191,7 +191,11 @@ interface Dates {
 }
 
 /** If the registry has no date, the later of signing and first appearance is used, because signers can backdate. */
-function toProvenance(version: Version, { appeared, publishedAt }: Dates, release: Release | undefined): VersionFacts {
+function toProvenance(
+  version: Version,
+  { appeared, publishedAt }: Dates,
+  release: ReleaseRecord | undefined,
+): VersionProvenance {
   const signers = Object.values(release?.platforms ?? {}).map(({ authentication }) =>
     authentication.rule === 'signed-checksums' ? authentication.signer : undefined,
   )

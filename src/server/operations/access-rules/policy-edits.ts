@@ -1,10 +1,13 @@
-import { matchesAddress } from '../../../terraform/protocol/address-pattern.ts'
+import { matchesAddressPattern } from '../../../terraform/protocol/address-pattern.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
-import { formatVersionConstraint, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { minimumAgeOf, type Policy } from '../../policy/policy.ts'
-import type { PolicyReview } from '../policy-review.ts'
+import {
+  formatVersionConstraint,
+  satisfiesConstraint,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
+import { getMinimumVersionAge, type Policy } from '../../policy/policy.ts'
+import type { PolicyExplainer } from '../policy-review.ts'
 import type { AccessRules } from './access-rules.ts'
 
 const PUBLIC_REGISTRIES: readonly string[] = Object.values(DEFAULT_REGISTRIES)
@@ -21,7 +24,7 @@ export interface PolicyEdit {
 }
 
 /** The configuration edits that would ban one version, or release it early. */
-export interface PolicyEdits {
+export interface ProposedPolicyEdits {
   /** `inexpressible`: no constraint can name the version, because it has more than three numbers. */
   readonly ban: (PolicyEdit & { readonly hidesPreReleases: boolean }) | 'exists' | 'inexpressible'
   /** False if the global policy only reports what it would hide. */
@@ -32,7 +35,7 @@ export interface PolicyEdits {
 
 export interface PolicyEditParts {
   readonly rules: AccessRules
-  readonly review: Pick<PolicyReview, 'mayHoldBack'>
+  readonly review: Pick<PolicyExplainer, 'mayHoldBack'>
   readonly isServed: (host: string) => boolean
 }
 
@@ -41,16 +44,16 @@ export interface PolicyEditParts {
  * registries. Returns undefined if the origin is not served.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function proposeEdits(
+export async function proposePolicyEdits(
   address: string,
   version: Version,
   { rules: { global, named }, review, isServed }: PolicyEditParts,
-): Promise<PolicyEdits | undefined> {
+): Promise<ProposedPolicyEdits | undefined> {
   const keys = getPolicyKeys(address, isServed)
   if (keys === undefined) return undefined
   const releases: PolicyEdit[] = []
   for (const [name, policy] of [[undefined, global] as const, ...named]) {
-    if (!policy?.enforce || minimumAgeOf(policy, address, version) === 0) continue
+    if (!policy?.enforce || getMinimumVersionAge(policy, address, version) === 0) continue
     if (!(await review.mayHoldBack(address, version, name))) continue
     const path = [...(name === undefined ? ['policy'] : ['policies', name]), 'minimumAgeFor']
     releases.push({
@@ -74,7 +77,7 @@ function getPolicyKeys(
   address: string,
   isServed: (host: string) => boolean,
 ): { ban: string; release: string[] } | undefined {
-  const program = findProgram(address)?.name
+  const program = findProgramByAddress(address)?.name
   if (program !== undefined) return { ban: program, release: [program] }
   const [origin = ''] = address.split('/')
   if (!isServed(origin)) return undefined
@@ -87,20 +90,21 @@ function getPolicyKeys(
 function proposeBan(
   { address, version, key }: { address: string; version: Version; key: string },
   policy: Policy | undefined,
-): PolicyEdits['ban'] {
+): ProposedPolicyEdits['ban'] {
   if (parseVersion(version) === undefined) return 'inexpressible'
   const rules = policy?.versions ?? []
   const earlier = rules.filter((rule) => getRuleKey(rule) === key).map(({ constraint }) => constraint)
-  if (earlier.some((constraint) => !satisfies(version, constraint))) return 'exists'
+  if (earlier.some((constraint) => !satisfiesConstraint(version, constraint))) return 'exists'
   return {
     path: ['policy', 'versions'],
     existing: policy === undefined ? 0 : rules.length === 0 ? 1 : 2,
     entries: [`"${key}": "${[...earlier.map(formatVersionConstraint), `!= ${version}`].join(', ')}"`],
     replaces: earlier.length > 0,
-    hidesPreReleases: policy?.preReleases !== false && !rules.some(({ pattern }) => matchesAddress(pattern, address)),
+    hidesPreReleases:
+      policy?.preReleases !== false && !rules.some(({ pattern }) => matchesAddressPattern(pattern, address)),
   }
 }
 
 function getRuleKey({ pattern }: { pattern: string }): string {
-  return findProgram(pattern)?.name ?? pattern
+  return findProgramByAddress(pattern)?.name ?? pattern
 }

@@ -1,8 +1,13 @@
 import type { Log } from '../../../base/log.ts'
-import type { StateStore } from '../../store/state-store.ts'
+import type { InstanceStateStore } from '../../store/state-store.ts'
 import type { ActivityStore } from './activity.ts'
 import { ActivityLog } from './activity-log.ts'
-import { type ActivityRecord, fromStored, StoredActivity, withoutCallers } from './activity-record.ts'
+import {
+  type ActivityRecord,
+  anonymizeActivity,
+  storedActivitySchema,
+  upgradeStoredActivity,
+} from './activity-record.ts'
 
 const JOURNAL = 'activity'
 /** The journal is compacted to one line after `MAX_LINES` lines or `MAX_APPENDED` appended entries. */
@@ -10,7 +15,7 @@ const MAX_LINES = 5_000
 const MAX_APPENDED = 20_000
 
 export interface ActivityJournalParts {
-  readonly state: StateStore
+  readonly state: InstanceStateStore
   /** False: callers that were recorded earlier are deleted with the next write. */
   readonly recordsCallers: boolean
   readonly now: () => number
@@ -58,10 +63,10 @@ export class ActivityJournal implements ActivityStore {
     let damaged = 0
     await using journal = await state.journal(JOURNAL)
     for await (const line of journal.read(() => damaged++)) {
-      const stored = StoredActivity.safeParse(line).data
-      const record = stored && fromStored(stored)
+      const stored = storedActivitySchema.safeParse(line).data
+      const record = stored && upgradeStoredActivity(stored)
       if (record === undefined) damaged += 1
-      else all.add(recordsCallers ? record : withoutCallers(record))
+      else all.add(recordsCallers ? record : anonymizeActivity(record))
       this.#lines += 1
       this.#appended += record === undefined ? 0 : countEntries(record)
     }

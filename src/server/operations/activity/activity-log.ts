@@ -1,5 +1,12 @@
 import { isIP } from 'node:net'
-import { type ActivityRecord, type Coverage, HOUR_MS, Hour, type Rejection, type Requests } from './activity-record.ts'
+import {
+  type ActivityRecord,
+  type CallerRequestSummary,
+  type HistoryCoverage,
+  HOUR_MS,
+  HourlyTraffic,
+  type RejectedRequestSummary,
+} from './activity-record.ts'
 
 const MAX_HOURS = 31 * 24 + 100
 const MAX_REJECTIONS = 500
@@ -18,11 +25,11 @@ const WEEK_MS = 7 * 24 * HOUR_MS
 
 /** Recent traffic, rejections, fetches and version list requests. Logs can be merged in any order. */
 export class ActivityLog {
-  readonly #hours = new Map<number, Hour>()
-  readonly #rejections = new Map<string, Rejection>()
-  readonly #fetches = new Map<string, Requests>()
-  readonly #lists = new Map<string, Requests>()
-  readonly #coverage: Coverage = {}
+  readonly #hours = new Map<number, HourlyTraffic>()
+  readonly #rejections = new Map<string, RejectedRequestSummary>()
+  readonly #fetches = new Map<string, CallerRequestSummary>()
+  readonly #lists = new Map<string, CallerRequestSummary>()
+  readonly #coverage: HistoryCoverage = {}
   #idCount = 0
 
   get isEmpty(): boolean {
@@ -33,7 +40,7 @@ export class ActivityLog {
     for (const hour of hours) {
       const sum = { ...hour }
       const before = this.#hours.get(hour.at)
-      for (const key of Hour.keyof().options) if (key !== 'at') sum[key] += before?.[key] ?? 0
+      for (const key of HourlyTraffic.keyof().options) if (key !== 'at') sum[key] += before?.[key] ?? 0
       this.#hours.set(hour.at, sum)
     }
     for (const each of rejections) this.#addRejection(each)
@@ -57,7 +64,7 @@ export class ActivityLog {
     }
   }
 
-  #addRejection(rejection: Rejection): void {
+  #addRejection(rejection: RejectedRequestSummary): void {
     const key = `${keyOf(rejection)}\n${rejection.code}`
     const before = this.#rejections.get(key)
     const merged = merge(this.#rejections, key, rejection)
@@ -84,7 +91,7 @@ export class ActivityLog {
   #trimFetches(): void {
     const room = MAX_FETCHES - this.#lists.size - Math.ceil(this.#idCount / IDS_PER_FETCH)
     const dropped = trim(this.#fetches, room, (all) =>
-      interleaveGroups(newestFirst(all), 1, ({ item, caller }) => `${item} ${isIP(caller) > 0}`),
+      interleaveGroups(sortByLatestRequest(all), 1, ({ item, caller }) => `${item} ${isIP(caller) > 0}`),
     )
     if (dropped.length === 0) return
     const kept = new Set(Array.from(this.#fetches.values(), ({ item }) => item))
@@ -92,7 +99,7 @@ export class ActivityLog {
       this.#mergeCoverage({ callersDroppedUntil: lastAt, ...(!kept.has(item) && { versionsDroppedUntil: lastAt }) })
   }
 
-  #mergeCoverage(coverage: Coverage): void {
+  #mergeCoverage(coverage: HistoryCoverage): void {
     for (const key of ['startedAt', 'versionsDroppedUntil', 'callersDroppedUntil'] as const) {
       const time = coverage[key]
       if (time !== undefined)
@@ -101,11 +108,11 @@ export class ActivityLog {
   }
 }
 
-function keyOf({ item, caller, project }: Requests): string {
+function keyOf({ item, caller, project }: CallerRequestSummary): string {
   return `${item}\n${caller}\n${project}`
 }
 
-function merge<Entry extends Requests>(entries: Map<string, Entry>, key: string, entry: Entry): Entry {
+function merge<Entry extends CallerRequestSummary>(entries: Map<string, Entry>, key: string, entry: Entry): Entry {
   const before = entries.get(key) ?? { ...entry, count: 0 }
   const latest = before.lastAt > entry.lastAt ? before : entry
   const merged = { ...latest, firstAt: Math.min(before.firstAt, entry.firstAt), count: before.count + entry.count }
@@ -121,7 +128,7 @@ function trim<Key, Entry>(entries: Map<Key, Entry>, max: number, rank: (all: Ent
   return [...dropped]
 }
 
-export function newestFirst<Entry extends Requests>(entries: readonly Entry[]): Entry[] {
+export function sortByLatestRequest<Entry extends CallerRequestSummary>(entries: readonly Entry[]): Entry[] {
   return entries.toSorted((a, b) => b.lastAt - a.lastAt)
 }
 
@@ -144,10 +151,12 @@ function interleaveGroups<Entry>(entries: readonly Entry[], share: number, group
  * Ranks the last week's entries first, round-robin by caller, so that a noisy caller evicts only its own entries.
  * Anyone can have many addresses or projects, so accounts are interleaved too, and all anonymous callers count as one.
  */
-function rankFairlyByCaller<Entry extends Requests & { code?: string }>(entries: readonly Entry[]): Entry[] {
-  const accountOf = ({ caller, project }: Requests) =>
+function rankFairlyByCaller<Entry extends CallerRequestSummary & { code?: string }>(
+  entries: readonly Entry[],
+): Entry[] {
+  const accountOf = ({ caller, project }: CallerRequestSummary) =>
     isIP(caller) === 0 ? caller : project === '' ? '(anonymous)' : '(rejected token)'
-  const all = newestFirst(entries)
+  const all = sortByLatestRequest(entries)
   const recent = all.filter(({ lastAt }) => (all[0]?.lastAt ?? 0) - lastAt < WEEK_MS)
   // If callers are not recorded, interleave by error code instead.
   const fair = interleaveGroups(

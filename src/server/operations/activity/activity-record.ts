@@ -8,7 +8,7 @@ const FEWEST_AFTER_DROP = 6_500
 const Time = z.number().min(0).max(8.64e15)
 
 /** The traffic of the hour that starts at `at`. */
-export const Hour = z.object({
+export const HourlyTraffic = z.object({
   at: Time,
   /** Responses with a cache outcome, and how many of them needed no request of their own to an origin. */
   responses: z.number(),
@@ -19,10 +19,10 @@ export const Hour = z.object({
   evictedItems: z.number(),
   evictedBytes: z.number(),
 })
-export type Hour = z.infer<typeof Hour>
+export type HourlyTraffic = z.infer<typeof HourlyTraffic>
 
 /** The requests of one caller for one item. `item` and `caller` are empty where they are unknown. */
-const Requests = z.object({
+const CallerRequestSummary = z.object({
   item: z.string(),
   /** The name of a token or identity, or else an IP address. */
   caller: z.string(),
@@ -32,10 +32,10 @@ const Requests = z.object({
   lastAt: Time,
   count: z.number(),
 })
-export type Requests = z.infer<typeof Requests>
+export type CallerRequestSummary = z.infer<typeof CallerRequestSummary>
 
 /** Requests that failed with the same code. The message fields come from the latest request. */
-const Rejection = Requests.extend({
+const RejectedRequestSummary = CallerRequestSummary.extend({
   code: z.string(),
   message: z.string(),
   /** The rule of a policy that hides the item. */
@@ -46,10 +46,10 @@ const Rejection = Requests.extend({
   /** The oldest first. */
   earlierIds: z.array(z.string()).optional(),
 })
-export type Rejection = z.infer<typeof Rejection>
+export type RejectedRequestSummary = z.infer<typeof RejectedRequestSummary>
 
 /** How complete the history is, and therefore what a missing fetch proves. */
-const Coverage = z.object({
+const HistoryCoverage = z.object({
   /** When the recording began. */
   startedAt: Time.optional(),
   /** A version whose last fetch was at this time or earlier may have no entry. */
@@ -57,28 +57,28 @@ const Coverage = z.object({
   /** The same for each caller of a version. */
   callersDroppedUntil: Time.optional(),
 })
-export type Coverage = z.infer<typeof Coverage>
+export type HistoryCoverage = z.infer<typeof HistoryCoverage>
 
 export interface ActivityRecord {
-  readonly hours: Hour[]
-  readonly rejections: Rejection[]
-  readonly fetches: Requests[]
+  readonly hours: HourlyTraffic[]
+  readonly rejections: RejectedRequestSummary[]
+  readonly fetches: CallerRequestSummary[]
   /** Requests for version lists. Their items have no version, and their counts leave out repeated responses. */
-  readonly lists: Requests[]
-  readonly coverage: Coverage
+  readonly lists: CallerRequestSummary[]
+  readonly coverage: HistoryCoverage
 }
 
 /** The stored form of an `ActivityRecord`. Older releases can read it, but drop the optional fields on rewrite. */
-export const StoredActivity = z.object({
-  hours: z.array(Hour.partial({ hitBytes: true })),
-  rejections: z.array(Rejection),
-  fetches: z.array(Requests),
-  lists: z.array(Requests).optional(),
-  coverage: Coverage.optional(),
+export const storedActivitySchema = z.object({
+  hours: z.array(HourlyTraffic.partial({ hitBytes: true })),
+  rejections: z.array(RejectedRequestSummary),
+  fetches: z.array(CallerRequestSummary),
+  lists: z.array(CallerRequestSummary).optional(),
+  coverage: HistoryCoverage.optional(),
 })
 
 /** Estimates the fields that an older release did not store. The coverage estimate is conservative. */
-export function fromStored(stored: z.infer<typeof StoredActivity>): ActivityRecord {
+export function upgradeStoredActivity(stored: z.infer<typeof storedActivitySchema>): ActivityRecord {
   const { hours, rejections, fetches, lists = [], coverage = inferCoverage(fetches) } = stored
   const complete = hours.map(({ hitBytes, ...hour }) => ({
     ...hour,
@@ -88,12 +88,12 @@ export function fromStored(stored: z.infer<typeof StoredActivity>): ActivityReco
 }
 
 /** Removes everything that identifies a caller. */
-export function withoutCallers({ hours, rejections }: ActivityRecord): ActivityRecord {
+export function anonymizeActivity({ hours, rejections }: ActivityRecord): ActivityRecord {
   const anonymous = rejections.map(({ token: _, ...each }) => ({ ...each, caller: '', project: '' }))
   return { hours, rejections: anonymous, fetches: [], lists: [], coverage: {} }
 }
 
-function inferCoverage(fetches: readonly Requests[]): Coverage {
+function inferCoverage(fetches: readonly CallerRequestSummary[]): HistoryCoverage {
   const startedAt = fetches.map(({ firstAt }) => firstAt).sort((a, b) => a - b)[0]
   if (fetches.length < FEWEST_AFTER_DROP) return { startedAt }
   const times = fetches.map(({ lastAt }) => lastAt).sort((a, b) => a - b)

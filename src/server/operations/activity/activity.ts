@@ -1,16 +1,16 @@
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { TrafficTotals } from '../statistics.ts'
 import { ActivityLog } from './activity-log.ts'
 import {
   type ActivityRecord,
+  anonymizeActivity,
+  type CallerRequestSummary,
   HOUR_MS,
-  type Hour,
-  type Rejection,
-  type Requests,
-  withoutCallers,
+  type HourlyTraffic,
+  type RejectedRequestSummary,
 } from './activity-record.ts'
-import { type FetchPage, type FetchQuery, selectFetches } from './fetch-query.ts'
+import { type FetchHistoryPage, type FetchHistoryQuery, queryFetchHistory } from './fetch-query.ts'
 
 const SAVE_EVERY_MS = 60_000
 /**
@@ -29,7 +29,7 @@ export interface ActivityStore {
   read(): Promise<ActivityRecord>
 }
 
-export interface ActivityParts {
+export interface ActivityRecorderParts {
   readonly store: ActivityStore
   /** Since the start of this process. */
   readonly totals: () => Promise<
@@ -44,13 +44,13 @@ export interface ActivityParts {
   readonly log: Log
 }
 
-type Request = Pick<Requests, 'item' | 'caller' | 'project'>
+type Request = Pick<CallerRequestSummary, 'item' | 'caller' | 'project'>
 
 /** Records the history that operators see. It is collected in memory, and saved at least once a minute. */
-export class Activity {
+export class ActivityRecorder {
   readonly recordsCallers: boolean
-  readonly #parts: ActivityParts
-  readonly #serial = new SerialByKey()
+  readonly #parts: ActivityRecorderParts
+  readonly #serial = new KeyedMutex()
   readonly #timer = setInterval(() => void this.#saveOrWarn(), SAVE_EVERY_MS).unref()
   #pending = new ActivityLog()
   /** When the last batch was taken from `#pending`. */
@@ -58,7 +58,7 @@ export class Activity {
   #earlySaveTimer: NodeJS.Timeout | undefined
   #isClosed = false
   #unsaved: ActivityRecord | undefined
-  #counted: Omit<Hour, 'at'> = {
+  #counted: Omit<HourlyTraffic, 'at'> = {
     responses: 0,
     hits: 0,
     hitBytes: 0,
@@ -69,7 +69,7 @@ export class Activity {
   }
   #isFailing = false
 
-  constructor(parts: ActivityParts) {
+  constructor(parts: ActivityRecorderParts) {
     this.#parts = parts
     this.recordsCallers = parts.recordsCallers
     this.#pendingSince = parts.now()
@@ -96,7 +96,7 @@ export class Activity {
     message,
     token,
     ...request
-  }: Request & Pick<Rejection, 'code' | 'message' | 'rule' | 'token' | 'requestId'>): void {
+  }: Request & Pick<RejectedRequestSummary, 'code' | 'message' | 'rule' | 'token' | 'requestId'>): void {
     const who = this.recordsCallers
       ? token && { token: token.slice(0, MAX_MESSAGE_LENGTH) }
       : { caller: '', project: '' }
@@ -113,7 +113,7 @@ export class Activity {
     return this.#serial.run('', async () => {
       await this.#save()
       const record = await this.#parts.store.read()
-      const kept = this.recordsCallers ? record : withoutCallers(record)
+      const kept = this.recordsCallers ? record : anonymizeActivity(record)
       return { ...kept, coverage: { ...kept.coverage, startedAt: kept.coverage.startedAt ?? this.#pendingSince } }
     })
   }
@@ -122,8 +122,8 @@ export class Activity {
    * Lists who fetched what.
    * @throws MirrorError `CONSTRAINT_INVALID`, `STORAGE_FAILED`, `BUCKET_*`
    */
-  async listFetches(query: FetchQuery): Promise<FetchPage> {
-    return selectFetches(await this.read(), query)
+  async listFetches(query: FetchHistoryQuery): Promise<FetchHistoryPage> {
+    return queryFetchHistory(await this.read(), query)
   }
 
   /** Saves for the last time. Never rejects. */
@@ -134,7 +134,7 @@ export class Activity {
     return this.#saveOrWarn()
   }
 
-  #singleRequestNow(): Pick<Requests, 'firstAt' | 'lastAt' | 'count'> {
+  #singleRequestNow(): Pick<CallerRequestSummary, 'firstAt' | 'lastAt' | 'count'> {
     const now = this.#parts.now()
     return { firstAt: now, lastAt: now, count: 1 }
   }

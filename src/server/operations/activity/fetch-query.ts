@@ -1,16 +1,16 @@
-import type { Fetch, UsageCoverage } from '../../../admin-api/usage.ts'
+import type { FetchHistoryEntry, UsageCoverage } from '../../../admin-api/usage.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion } from '../../../terraform/protocol/versions/version.ts'
-import { parseVersionConstraint, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { parseVersionConstraint, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { ListPage } from '../../cache/list-page.ts'
-import { newestFirst } from './activity-log.ts'
-import type { ActivityRecord, Requests } from './activity-record.ts'
-import { addressOf, comparableName, parseNameQuery } from './name-query.ts'
+import { sortByLatestRequest } from './activity-log.ts'
+import type { ActivityRecord, CallerRequestSummary } from './activity-record.ts'
+import { getAddressFromItemName, normalizeAddressForSearch, parseItemNameQuery } from './name-query.ts'
 
 const MAX_SIMILAR = 5
 
 /** Selects fetches. Empty fields select all. */
-export interface FetchQuery {
+export interface FetchHistoryQuery {
   /** A full address, a module source, or consecutive segments of an address: `hashicorp/aws`, `vpc`. */
   readonly address?: string | undefined
   /** A version, a constraint such as `< 5`, or a series such as `4.x` or `4.1`. */
@@ -21,24 +21,29 @@ export interface FetchQuery {
   readonly limit: number
 }
 
-export type FetchPage = ListPage<Fetch> & { readonly coverage: UsageCoverage }
+export type FetchHistoryPage = ListPage<FetchHistoryEntry> & { readonly coverage: UsageCoverage }
 
 /**
  * Returns one page of fetches, most recent first, with the history's coverage.
  * @throws MirrorError `CONSTRAINT_INVALID`
  */
-export function selectFetches({ fetches, lists, coverage }: ActivityRecord, query: FetchQuery): FetchPage {
+export function queryFetchHistory(
+  { fetches, lists, coverage }: ActivityRecord,
+  query: FetchHistoryQuery,
+): FetchHistoryPage {
   const { after, limit } = query
-  const { name, path, version: attached } = parseNameQuery(query.address ?? '')
+  const { name, path, version: attached } = parseItemNameQuery(query.address ?? '')
   const matchesVersion = createVersionMatcher(query.version?.trim() || attached || '')
   const who = query.caller?.trim().toLowerCase() ?? ''
-  const isByCaller = ({ caller, project }: Requests) => `${caller} ${project}`.toLowerCase().includes(who)
-  const addresses = [...new Set([...fetches, ...lists].map(({ item }) => addressOf(item)))]
-  const named = new Set(addresses.filter((each) => name === '' || `/${comparableName(each)}/`.includes(`/${name}/`)))
-  const isSelected = (each: Requests) => named.has(addressOf(each.item)) && isByCaller(each)
+  const isByCaller = ({ caller, project }: CallerRequestSummary) => `${caller} ${project}`.toLowerCase().includes(who)
+  const addresses = [...new Set([...fetches, ...lists].map(({ item }) => getAddressFromItemName(item)))]
+  const named = new Set(
+    addresses.filter((each) => name === '' || `/${normalizeAddressForSearch(each)}/`.includes(`/${name}/`)),
+  )
+  const isSelected = (each: CallerRequestSummary) => named.has(getAddressFromItemName(each.item)) && isByCaller(each)
   // The ref of a repository is unknown, so it may be any version.
-  const hasVersion = ({ item }: Requests) =>
-    isRepositoryName(item) || matchesVersion(item.slice(addressOf(item).length + 1))
+  const hasVersion = ({ item }: CallerRequestSummary) =>
+    isRepositoryName(item) || matchesVersion(item.slice(getAddressFromItemName(item).length + 1))
   const found = fetches
     .filter((each) => isSelected(each) && hasVersion(each))
     .map((each) => ({
@@ -47,11 +52,13 @@ export function selectFetches({ fetches, lists, coverage }: ActivityRecord, quer
     }))
     .filter(({ key }) => after === undefined || key < after)
     .sort((a, b) => (a.key < b.key ? 1 : -1))
-  const fetchers = new Set(fetches.map(callerAndAddress))
-  const [listed] = newestFirst(lists.filter((each) => isSelected(each) && !fetchers.has(callerAndAddress(each))))
+  const fetchers = new Set(fetches.map(toCallerAddressKey))
+  const [listed] = sortByLatestRequest(
+    lists.filter((each) => isSelected(each) && !fetchers.has(toCallerAddressKey(each))),
+  )
   // Git repositories are named `terraform-provider-NAME` and `terraform-SYSTEM-NAME`, but registries drop that prefix.
   const part = path.replace(/(?<=^|\/)terraform-[a-z]+-/, '')
-  const similar = addresses.filter((each) => !named.has(each) && comparableName(each).includes(part))
+  const similar = addresses.filter((each) => !named.has(each) && normalizeAddressForSearch(each).includes(part))
   const { startedAt = 0, versionsDroppedUntil = 0, callersDroppedUntil } = coverage
   return {
     items: found.slice(0, limit).map(({ each }) => toFetch(each)),
@@ -65,14 +72,14 @@ export function selectFetches({ fetches, lists, coverage }: ActivityRecord, quer
   }
 }
 
-function toFetch({ item, caller, project, firstAt, lastAt }: Requests): Fetch {
+function toFetch({ item, caller, project, firstAt, lastAt }: CallerRequestSummary): FetchHistoryEntry {
   const [firstFetchedAt, lastFetchedAt] = [new Date(firstAt).toISOString(), new Date(lastAt).toISOString()]
   return { item, caller, project: project || null, firstFetchedAt, lastFetchedAt }
 }
 
 /** A caller's requests for the version list and for the versions of one address all have the same key. */
-export function callerAndAddress({ item, caller, project }: Requests): string {
-  return `${addressOf(item)}\n${caller}\n${project}`
+export function toCallerAddressKey({ item, caller, project }: CallerRequestSummary): string {
+  return `${getAddressFromItemName(item)}\n${caller}\n${project}`
 }
 
 function createVersionMatcher(written: string): (version: string) => boolean {
@@ -87,6 +94,6 @@ function createVersionMatcher(written: string): (version: string) => boolean {
   return (version) =>
     [version, /^\d+\.\d+\.\d+/.exec(version)?.[0] ?? ''].some((each) => {
       const parsed = parseVersion(each)
-      return parsed !== undefined && satisfies(parsed, constraint)
+      return parsed !== undefined && satisfiesConstraint(parsed, constraint)
     })
 }

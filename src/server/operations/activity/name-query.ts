@@ -1,7 +1,7 @@
-import { decodePercent } from '../../../base/net/basic-login.ts'
+import { percentDecode } from '../../../base/net/basic-login.ts'
 
 /** What someone typed to name an item. */
-export interface NameQuery {
+export interface ItemNameQuery {
   /** Normalized with `normalizeAddressForSearch`. */
   readonly name: string
   /** `name` without its host, if it has one. */
@@ -11,15 +11,15 @@ export interface NameQuery {
 }
 
 /** Reads an address, a part of one, or a module source, in any letter case. */
-export function parseNameQuery(text: string): NameQuery {
+export function parseItemNameQuery(text: string): ItemNameQuery {
   const [, source = '', version] = /^(\S*?)(?:(?:\s+|@(?=v?\d[^/:]*$))(.*))?$/s.exec(text.trim()) ?? []
-  const name = comparableName(source)
-  return { name, path: pathOf(name), version }
+  const name = normalizeAddressForSearch(source)
+  return { name, path: stripAddressHost(name), version }
 }
 
 /** `host/path` in lowercase, for a full address and for all spellings of a git URL. */
-export function comparableName(address: string): string {
-  return decodePercent(address.replace(/\?.*/s, ''))
+export function normalizeAddressForSearch(address: string): string {
+  return percentDecode(address.replace(/\?.*/s, ''))
     .toLowerCase()
     .replace(/^(?:git::)?(?:[a-z]+:\/\/\/?)?(?:[^/@]+@)?/, '')
     .replace(/^([^/:]+):(?!\d+(?:\/|$))/, '$1/')
@@ -28,11 +28,11 @@ export function comparableName(address: string): string {
 }
 
 /** Takes a result of `normalizeAddressForSearch`. */
-export function pathOf(name: string): string {
+export function stripAddressHost(name: string): string {
   return name.replace(/^[^/]*[.:][^/]*\//, '')
 }
 
 /** The address in the name of an item, without the version. */
-export function addressOf(item: string): string {
+export function getAddressFromItemName(item: string): string {
   return item.split(' ', 1)[0] ?? ''
 }

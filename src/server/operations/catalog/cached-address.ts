@@ -1,7 +1,7 @@
 import type { ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { Use } from '../../cache/inventory/usage.ts'
-import type { PublishedItem } from '../published.ts'
+import type { ItemUsage } from '../../cache/inventory/usage.ts'
+import type { InHouseItem } from '../published.ts'
 
 export type CatalogKind = ItemKind | 'repository' | 'program'
 
@@ -12,15 +12,15 @@ interface CachedCatalogItem {
   readonly cachedAt: number
 }
 
-export type CatalogItem = CachedCatalogItem | PublishedItem
+export type CatalogItem = CachedCatalogItem | InHouseItem
 
 /** False for an item that only an in-house origin has. */
-export function isCached(item: CatalogItem): item is CachedCatalogItem {
+export function isCatalogItemCached(item: CatalogItem): item is CachedCatalogItem {
   return 'cachedAt' in item
 }
 
 /** The cached and in-house items of one provider, module or repository, with their totals. */
-export interface CachedAddress {
+export interface CatalogEntry {
   readonly address: string
   readonly origin: string
   /** The address without its host. */
@@ -33,20 +33,24 @@ export interface CachedAddress {
 }
 
 /** Groups items that are sorted by name. */
-export function groupByAddress(items: readonly CatalogItem[], useOf: (name: string) => Use): CachedAddress[] {
-  const groups: CachedAddress[] = []
+export function groupItemsByAddress(items: readonly CatalogItem[], useOf: (name: string) => ItemUsage): CatalogEntry[] {
+  const groups: CatalogEntry[] = []
   for (let start = 0; start < items.length; ) {
     const [address = ''] = items[start]?.name.split(' ', 1) ?? []
     const prefix = `${address} `
     let end = start + 1
     while (items[end]?.name.startsWith(prefix)) end++
-    groups.push(sumUp(address, items.slice(start, end), useOf))
+    groups.push(buildCatalogEntry(address, items.slice(start, end), useOf))
     start = end
   }
   return groups
 }
 
-export function sumUp(address: string, items: readonly CatalogItem[], useOf: (name: string) => Use): CachedAddress {
+export function buildCatalogEntry(
+  address: string,
+  items: readonly CatalogItem[],
+  useOf: (name: string) => ItemUsage,
+): CatalogEntry {
   const name = address.replace('git::https://', '')
   const slash = name.indexOf('/')
   const origin = name.slice(0, slash)
@@ -61,17 +65,17 @@ export function sumUp(address: string, items: readonly CatalogItem[], useOf: (na
 }
 
 /** Not for repositories. */
-export function versionOf({ name }: CatalogItem): Version {
+export function getCatalogItemVersion({ name }: CatalogItem): Version {
   return name.split(' ')[1] as Version
 }
 
 /** Empty unless the item is a package. */
-export function platformOf({ name }: CatalogItem): string {
+export function getCatalogItemPlatform({ name }: CatalogItem): string {
   return name.split(' ')[2] ?? ''
 }
 
 /** True if each of these lowercase words is in the address, or in the version and platform of one item. */
-export function matchesWords({ address, path, items }: CachedAddress, words: readonly string[]): boolean {
+export function matchesSearchWords({ address, path, items }: CatalogEntry, words: readonly string[]): boolean {
   // Otherwise "terraform" would match everything from registry.terraform.io.
   const rest = words.filter((word) => !(word.includes('.') ? address : path).toLowerCase().includes(word))
   if (rest.length === 0) return true

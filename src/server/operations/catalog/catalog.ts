@@ -1,32 +1,32 @@
 import { distance } from 'fastest-levenshtein'
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { type ItemKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { type ItemKind, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import {
   isRepositoryName,
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { Use } from '../../cache/inventory/usage.ts'
+import type { ItemUsage } from '../../cache/inventory/usage.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
-import { isEnforced } from '../../policy/policy.ts'
-import { type ListPublished, withPublished } from '../published.ts'
-import type { FleetContents } from '../transfer/export.ts'
-import { AddressDetails, type AddressDetailsParts } from './address-details.ts'
+import { isViolationEnforced } from '../../policy/policy.ts'
+import { type ListInHouseItems, mergeInHouseItems } from '../published.ts'
+import type { FleetBucketContents } from '../transfer/export.ts'
+import { CatalogDetailsReader, type CatalogDetailsReaderParts } from './address-details.ts'
 import {
-  type CachedAddress,
+  buildCatalogEntry,
+  type CatalogEntry,
   type CatalogItem,
   type CatalogKind,
-  groupByAddress,
-  isCached,
-  matchesWords,
-  sumUp,
-  versionOf,
+  getCatalogItemVersion,
+  groupItemsByAddress,
+  isCatalogItemCached,
+  matchesSearchWords,
 } from './cached-address.ts'
-import { Verdicts } from './verdicts.ts'
+import { HiddenVersionCache } from './verdicts.ts'
 
-export const PAGE_SIZE = 50
+export const CATALOG_PAGE_SIZE = 50
 /** After this time, a page says that the cache is still being counted. */
 const COUNT_WAIT_MS = 3_000
 /** A cache with this many items is grouped at most once in `REUSE_MS`. */
@@ -35,20 +35,20 @@ const REUSE_MS = 5_000
 const MAX_TYPOS = 2
 
 /** Who is browsing. What a viewer may not see is treated as not cached. */
-export interface Viewer {
+export interface CatalogViewer {
   readonly allowsOrigin: (hostname: Hostname) => boolean
   readonly allowsRepository: (address: RepositoryAddress) => boolean
   readonly filter?: PolicyFilter | undefined
 }
 
 /** Operators see everything that is cached, even if its origin is no longer configured. */
-export const OPERATOR: Viewer = { allowsOrigin: () => true, allowsRepository: () => true }
+export const OPERATOR_CATALOG_VIEWER: CatalogViewer = { allowsOrigin: () => true, allowsRepository: () => true }
 
 /** Sort keys, ascending. */
 const ORDERS = {
-  used: ({ lastUsedAt }: CachedAddress) => -lastUsedAt,
-  unused: ({ lastUsedAt }: CachedAddress) => lastUsedAt,
-  size: ({ size }: CachedAddress) => -size,
+  used: ({ lastUsedAt }: CatalogEntry) => -lastUsedAt,
+  unused: ({ lastUsedAt }: CatalogEntry) => lastUsedAt,
+  size: ({ size }: CatalogEntry) => -size,
 }
 
 export interface CatalogQuery {
@@ -63,72 +63,72 @@ export interface CatalogQuery {
 }
 
 export interface CatalogPage {
-  readonly rows: readonly CachedAddress[]
+  readonly rows: readonly CatalogEntry[]
   readonly next: string | undefined
   readonly previous: string | undefined
   /** How many match. Undefined under an enforced policy, where counting would take too long. */
   readonly total: number | undefined
   readonly origins: readonly string[]
   /** If nothing matches: an address that differs only by a typo. */
-  readonly suggestion: CachedAddress | undefined
+  readonly suggestion: CatalogEntry | undefined
   /** True if an in-house origin could not be listed. */
   readonly isIncomplete: boolean
 }
 
-export interface CatalogParts extends AddressDetailsParts {
+export interface CatalogParts extends CatalogDetailsReaderParts {
   /** The contents of the data directory or, in a fleet, of the bucket. */
-  readonly contents: (signal: AbortSignal) => Promise<FleetContents>
-  readonly useOf: (name: string) => Use
+  readonly contents: (signal: AbortSignal) => Promise<FleetBucketContents>
+  readonly useOf: (name: string) => ItemUsage
   readonly isPinned: (name: string) => boolean
-  readonly listPublished: ListPublished
+  readonly listPublished: ListInHouseItems
   readonly now: () => number
 }
 
-type Groups = Readonly<Record<CatalogKind, readonly CachedAddress[]>> & { readonly isIncomplete: boolean }
+type Groups = Readonly<Record<CatalogKind, readonly CatalogEntry[]>> & { readonly isIncomplete: boolean }
 
 /**
  * The browsable list of cached and in-house items, by address. It contacts only in-house origins, and caches none of
  * their archives. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`.
  */
 export class Catalog {
-  readonly details: AddressDetails
+  readonly details: CatalogDetailsReader
   readonly #parts: CatalogParts
-  readonly #hiddenVersions: Verdicts
+  readonly #hiddenVersions: HiddenVersionCache
   #recent: Groups | undefined
 
   constructor(parts: CatalogParts) {
-    this.details = new AddressDetails(parts)
+    this.details = new CatalogDetailsReader(parts)
     this.#parts = parts
-    this.#hiddenVersions = new Verdicts(parts.now)
+    this.#hiddenVersions = new HiddenVersionCache(parts.now)
   }
 
   /**
    * Returns one page of addresses. Returns `counting` shortly after startup, and while a policy is first applied to a
    * large cache.
    */
-  async list(viewer: Viewer, query: CatalogQuery): Promise<CatalogPage | 'counting'> {
+  async list(viewer: CatalogViewer, query: CatalogQuery): Promise<CatalogPage | 'counting'> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
     const words = query.q.toLowerCase().split(/\s+/).filter(Boolean)
     const served = groups[query.kind].filter((group) => isServed(viewer, group))
     const keyOf = ORDERS[query.order]
     const sorted = served
-      .filter((group) => [group.origin, ''].includes(query.origin) && matchesWords(group, words))
+      .filter((group) => [group.origin, ''].includes(query.origin) && matchesSearchWords(group, words))
       .sort((a, b) => keyOf(a) - keyOf(b) || (a.address < b.address ? -1 : 1))
     const [, direction, key = '', address = ''] = /^([<>])(-?\d+) (.+)$/.exec(query.cursor) ?? []
-    const side = (group: CachedAddress) =>
+    const side = (group: CatalogEntry) =>
       Math.sign(keyOf(group) - Number(key)) || (group.address === address ? 0 : group.address < address ? -1 : 1)
     const isBack = direction === '<'
     const candidates = direction === undefined ? sorted : sorted.filter((group) => side(group) === (isBack ? -1 : 1))
-    const found: { row: CachedAddress; position: string }[] = []
+    const found: { row: CatalogEntry; position: string }[] = []
     const deadline = createDeadline(COUNT_WAIT_MS)
     for (const group of isBack ? candidates.toReversed() : candidates) {
       if (deadline.remainingMs() === 0) return 'counting'
       const row = await this.#filterVisible(viewer, group)
-      if (row === undefined || !matchesWords(row, words)) continue
-      if (found.push({ row, position: `${keyOf(group)} ${group.address}` }) > PAGE_SIZE) break
+      if (row === undefined || !matchesSearchWords(row, words)) continue
+      if (found.push({ row, position: `${keyOf(group)} ${group.address}` }) > CATALOG_PAGE_SIZE) break
     }
-    const hasMore = found.splice(PAGE_SIZE).length > 0
+    const hasMore = found.splice(CATALOG_PAGE_SIZE).length > 0
     if (isBack) found.reverse()
     const rows = found.map(({ row }) => row)
     const isEnforced = viewer.filter?.isEnforced === true
@@ -144,13 +144,17 @@ export class Catalog {
   }
 
   /** Returns the items of a full address that the viewer may see, or undefined if there are none. */
-  async find(viewer: Viewer, kind: CatalogKind, address: string): Promise<CachedAddress | 'counting' | undefined> {
+  async find(
+    viewer: CatalogViewer,
+    kind: CatalogKind,
+    address: string,
+  ): Promise<CatalogEntry | 'counting' | undefined> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
     // An in-house origin serves a module in every spelling, and lists it in lowercase.
     const group =
       groups[kind].find((each) => each.address === address) ??
-      groups[kind].find((each) => each.address === address.toLowerCase() && !each.items.every(isCached))
+      groups[kind].find((each) => each.address === address.toLowerCase() && !each.items.every(isCatalogItemCached))
     return group && isServed(viewer, group) ? await this.#filterVisible(viewer, group, { isCurrent: true }) : undefined
   }
 
@@ -163,8 +167,8 @@ export class Catalog {
   }
 
   /** The totals of some items of an address. */
-  buildEntry(address: string, items: readonly CatalogItem[]): CachedAddress {
-    return sumUp(address, items, this.#parts.useOf)
+  buildEntry(address: string, items: readonly CatalogItem[]): CatalogEntry {
+    return buildCatalogEntry(address, items, this.#parts.useOf)
   }
 
   isPinned({ name }: CatalogItem): boolean {
@@ -172,7 +176,7 @@ export class Catalog {
   }
 
   /** True if nothing can be fetched from its origin. An in-house origin is never sealed. */
-  isSealed({ origin }: CachedAddress): boolean {
+  isSealed({ origin }: CatalogEntry): boolean {
     return this.#parts.sources.isSealed(origin)
   }
 
@@ -185,18 +189,18 @@ export class Catalog {
     if (all === undefined) return undefined
     const copies = all.copies.map(({ name, bytes, changedAt }) => ({ name, size: bytes, cachedAt: changedAt }))
     const published = await listing
-    const items = withPublished(all.items, published.items)
+    const items = mergeInHouseItems(all.items, published.items)
     const ofKind = (wanted: ItemKind) =>
-      groupByAddress(
+      groupItemsByAddress(
         items.filter(({ kind }) => kind === wanted),
         useOf,
       )
     const packaged = ofKind('provider')
     const groups = {
-      provider: packaged.filter(({ address }) => !findProgram(address)),
-      program: packaged.filter(({ address }) => findProgram(address)),
+      provider: packaged.filter(({ address }) => !findProgramByAddress(address)),
+      program: packaged.filter(({ address }) => findProgramByAddress(address)),
       module: ofKind('module'),
-      repository: groupByAddress(copies, useOf),
+      repository: groupItemsByAddress(copies, useOf),
       isIncomplete: published.warnings.length > 0,
     }
     // Otherwise each lookup of one page would wait for an origin that hangs.
@@ -211,23 +215,27 @@ export class Catalog {
 
   /** Leaves out the versions that policies hide. Without `isCurrent`, a cached result may be used. */
   async #filterVisible(
-    { filter }: Viewer,
-    group: CachedAddress,
+    { filter }: CatalogViewer,
+    group: CatalogEntry,
     { isCurrent = false } = {},
-  ): Promise<CachedAddress | undefined> {
+  ): Promise<CatalogEntry | undefined> {
     if (!filter?.isEnforced) return group
     if (isRepositoryName(group.address))
-      return filter.evaluateRepository(parseRepositoryName(group.address)).some(isEnforced) ? undefined : group
-    const item = parseFullAddress(group.address)
+      return filter.evaluateRepository(parseRepositoryName(group.address)).some(isViolationEnforced) ? undefined : group
+    const item = parseFullItemAddress(group.address)
     if (!filter.allowsAddress(item)) return undefined
     const known = isCurrent ? undefined : this.#hiddenVersions.find(filter, group)
     const hidden = known ?? (await this.#hiddenVersions.evaluate(filter, group))
     if (hidden.size === 0) return group
-    const items = group.items.filter((each) => !hidden.has(versionOf(each)))
+    const items = group.items.filter((each) => !hidden.has(getCatalogItemVersion(each)))
     return items.length === 0 ? undefined : this.buildEntry(group.address, items)
   }
 
-  async #suggest(viewer: Viewer, groups: readonly CachedAddress[], text: string): Promise<CachedAddress | undefined> {
+  async #suggest(
+    viewer: CatalogViewer,
+    groups: readonly CatalogEntry[],
+    text: string,
+  ): Promise<CatalogEntry | undefined> {
     if (text.length <= 2 * MAX_TYPOS) return undefined
     for (const group of groups) {
       const isNear = [group.path, ...group.path.split('/')].some((name) => distance(name, text) <= MAX_TYPOS)
@@ -238,7 +246,7 @@ export class Catalog {
   }
 }
 
-function isServed(viewer: Viewer, { address, origin, path }: CachedAddress): boolean {
+function isServed(viewer: CatalogViewer, { address, origin, path }: CatalogEntry): boolean {
   return isRepositoryName(address)
     ? viewer.allowsRepository({ host: origin, path })
     : viewer.allowsOrigin(origin as Hostname)

@@ -2,41 +2,41 @@ import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
-import { decodeByGuess } from '../../../base/files/guess-encoding.ts'
-import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
+import { decodeWithGuessedEncoding } from '../../../base/files/guess-encoding.ts'
+import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
-import { joinPath, parentOf } from '../../../terraform/hcl/source-tree.ts'
+import { getParentPath, joinSourcePath } from '../../../terraform/hcl/source-tree.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { CachedModules } from '../../mirror/modules/cached-modules.ts'
+import type { ModuleStore } from '../../mirror/modules/cached-modules.ts'
 import {
-  MAX_FILE_BYTES,
-  MAX_FILES,
-  MAX_TOTAL_BYTES,
-  readConfigurationFiles,
+  MAX_CONFIG_FILE_BYTES,
+  MAX_CONFIG_FILE_COUNT,
+  MAX_TOTAL_CONFIG_BYTES,
+  readConfigFilesFromArchive,
   UnreadableArchive,
 } from '../../mirror/modules/configuration-files.ts'
-import type { ModuleCalls } from '../../mirror/modules/module-calls.ts'
+import type { ModuleDependencySummary } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { ModuleState } from '../../mirror/modules/module-record.ts'
+import type { ModuleArchiveState } from '../../mirror/modules/module-record.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { ModuleTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
+import type { ModuleFileTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
 
 /** Characters. */
 const MAX_README_LENGTH = 250_000
 const READ_LIMIT_MS = 20_000
 /** Short, because files in a directory can change, and the text of an unpublished version must not stay in memory. */
-export const KEEP_DOCS_MS = 60_000
+export const MODULE_DOCS_TTL_MS = 60_000
 
 /** What a module's page shows of its files. */
 export interface ModuleDocs extends ModuleInterface {
   /** Markdown; empty if there is none. */
   readonly readme: string
   /** Only for a version that is not cached. The row of a cached version has them. */
-  readonly calls?: ModuleCalls
+  readonly calls?: ModuleDependencySummary
 }
 
 export interface ModuleDocsParts {
-  readonly moduleStore: Pick<CachedModules, 'read'>
+  readonly moduleStore: Pick<ModuleStore, 'read'>
   readonly blobs: BlobStore
   readonly calls: Pick<ModuleCallsReader, 'summarize'>
   readonly upstreamFor: (id: ModuleId) => ModuleUpstream | undefined
@@ -54,7 +54,7 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
   const docsCache = new LRUCache<string, ModuleDocs>({
     maxSize: 8_000_000,
     sizeCalculation: (docs) => JSON.stringify(docs).length,
-    ttl: KEEP_DOCS_MS,
+    ttl: MODULE_DOCS_TTL_MS,
     ttlAutopurge: true,
   })
   const limit = new ConcurrencyLimit(1)
@@ -71,12 +71,12 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
     }
     return docsCache.get(key) ?? (await limit.run(async () => docsCache.get(key) ?? (await load())))
   }
-  const readCached = async ({ digest, subfolder }: ModuleState, signal: AbortSignal): Promise<ModuleDocs> => {
+  const readCached = async ({ digest, subfolder }: ModuleArchiveState, signal: AbortSignal): Promise<ModuleDocs> => {
     await using blob = await blobs.open(digest)
     if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
-    const root = joinPath('', subfolder)
-    const isWanted = (path: string) => parentOf(path) === root && (isReadme(path) || isConfiguration(path))
-    return await buildDocs(await readConfigurationFiles(blob, signal, isWanted, decode), root)
+    const root = joinSourcePath('', subfolder)
+    const isWanted = (path: string) => getParentPath(path) === root && (isReadme(path) || isConfiguration(path))
+    return await buildDocs(await readConfigFilesFromArchive(blob, signal, isWanted, decode), root)
   }
   const readPublished = async (id: ModuleId, signal: AbortSignal): Promise<ModuleDocs> => {
     const texts = await readAtOrigin(id, upstreamFor(id), signal)
@@ -99,25 +99,26 @@ async function readAtOrigin(id: ModuleId, upstream: ModuleUpstream | undefined, 
   if (upstream === undefined) throw new UnreadableArchive('its origin is no longer configured')
   const request = { signal, hops: [] }
   await using tree = await upstream.open(await upstream.locate(id.address, id.version, request), request)
-  return await readTexts(tree, signal)
+  return await readModuleDocFiles(tree, signal)
 }
 
 /** Reads the configuration files and the README, with the limits of `readConfigFilesFromArchive`. */
-export async function readTexts(tree: ModuleTree, signal: AbortSignal): Promise<Texts> {
+export async function readModuleDocFiles(tree: ModuleFileTree, signal: AbortSignal): Promise<Texts> {
   const texts: Texts = new Map()
   let total = 0
   for (const [path, { size, read }] of tree.files) {
-    if (!isConfiguration(path) && !(isReadme(path) && parentOf(path) === '')) continue
+    if (!isConfiguration(path) && !(isReadme(path) && getParentPath(path) === '')) continue
     signal.throwIfAborted()
-    total += size > MAX_FILE_BYTES ? 0 : size
-    if (texts.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
-    texts.set(path, size > MAX_FILE_BYTES ? undefined : decode(path, await buffer(read())))
+    total += size > MAX_CONFIG_FILE_BYTES ? 0 : size
+    if (texts.size >= MAX_CONFIG_FILE_COUNT || total > MAX_TOTAL_CONFIG_BYTES)
+      throw new UnreadableArchive('it has too many files')
+    texts.set(path, size > MAX_CONFIG_FILE_BYTES ? undefined : decode(path, await buffer(read())))
   }
   return texts
 }
 
 async function buildDocs(texts: Texts, root: string): Promise<ModuleDocs> {
-  const own = [...texts].filter(([path]) => parentOf(path) === root)
+  const own = [...texts].filter(([path]) => getParentPath(path) === root)
   const [, text = 'The README is too large to be shown.'] = own.find(([path]) => isReadme(path)) ?? ['', '']
   const readme =
     text.length > MAX_README_LENGTH
@@ -128,7 +129,7 @@ async function buildDocs(texts: Texts, root: string): Promise<ModuleDocs> {
 
 /** Terraform reads only UTF-8, but a README can have any encoding. */
 function decode(path: string, bytes: Buffer): string {
-  return isReadme(path) ? decodeByGuess(bytes) : bytes.toString()
+  return isReadme(path) ? decodeWithGuessedEncoding(bytes) : bytes.toString()
 }
 
 function isReadme(path: string): boolean {
@@ -136,5 +137,5 @@ function isReadme(path: string): boolean {
 }
 
 function isConfiguration(path: string): boolean {
-  return kindOfFile(posix.basename(path)) === 'module'
+  return getTerraformFileKind(posix.basename(path)) === 'module'
 }

@@ -1,9 +1,9 @@
 import { LRUCache } from 'lru-cache'
-import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { ownCall } from '../../mirror/call.ts'
+import { createInternalContext } from '../../mirror/call.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
-import { type CachedAddress, isCached, versionOf } from './cached-address.ts'
+import { type CatalogEntry, getCatalogItemVersion, isCatalogItemCached } from './cached-address.ts'
 
 /** The date and the signer of a cached version almost never change. */
 const TTL_MS = 600_000
@@ -21,7 +21,7 @@ interface Evaluation {
 }
 
 /** Caches which versions a policy hides, because checking them reads a record for each version. */
-export class Verdicts {
+export class HiddenVersionCache {
   readonly #now: () => number
   /** A reload creates new filters. */
   readonly #known = new WeakMap<PolicyFilter, LRUCache<string, Evaluation>>()
@@ -31,7 +31,7 @@ export class Verdicts {
   }
 
   /** The last result of `evaluate`, if it still applies. */
-  find(filter: PolicyFilter, group: CachedAddress): ReadonlySet<Version> | undefined {
+  find(filter: PolicyFilter, group: CatalogEntry): ReadonlySet<Version> | undefined {
     const evaluation = this.#known.get(filter)?.get(group.address)
     return evaluation?.state === fingerprintItems(group) && this.#now() < evaluation.validUntil
       ? evaluation.hidden
@@ -42,19 +42,21 @@ export class Verdicts {
    * Finds the hidden versions of a provider or module. Contacts only in-house origins.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async evaluate(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
-    const item = parseFullAddress(group.address)
-    const call = ownCall(LOOKUP_TIMEOUT_MS)
+  async evaluate(filter: PolicyFilter, group: CatalogEntry): Promise<ReadonlySet<Version>> {
+    const item = parseFullItemAddress(group.address)
+    const call = createInternalContext(LOOKUP_TIMEOUT_MS)
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would allow them.
-    const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
+    const unknown = [...new Set(group.items.filter((each) => !isCatalogItemCached(each)).map(getCatalogItemVersion))]
     // The version list has all dates. Only signers must be looked up for each version.
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
       if (call.deadline.remainingMs() > 0) await filter.fetchProvenance({ ...item, version }, call)
     }
     // As in a client's version list, a version stays visible until its signer is known. A later run looks up more.
     let validUntil = this.#now() + (call.deadline.remainingMs() > 0 ? TTL_MS : RETRY_MS)
-    for (const [version, violations] of await filter.evaluateVersions(item, [...new Set(group.items.map(versionOf))])) {
+    for (const [version, violations] of await filter.evaluateVersions(item, [
+      ...new Set(group.items.map(getCatalogItemVersion)),
+    ])) {
       for (const { until = Infinity } of violations.filter(({ enforced }) => enforced)) {
         hidden.add(version)
         validUntil = Math.min(validUntil, until)
@@ -66,6 +68,6 @@ export class Verdicts {
   }
 }
 
-function fingerprintItems({ items }: CachedAddress): string {
-  return `${items.length} ${items.reduce((sum, each) => sum + (isCached(each) ? each.cachedAt : each.publishedAt), 0)}`
+function fingerprintItems({ items }: CatalogEntry): string {
+  return `${items.length} ${items.reduce((sum, each) => sum + (isCatalogItemCached(each) ? each.cachedAt : each.publishedAt), 0)}`
 }

@@ -1,60 +1,60 @@
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
-import type { Job } from './job.ts'
-import { JobItems, MAX_ITEMS } from './job-items.ts'
-import type { JobJournals } from './job-journal.ts'
+import type { ReadonlyJob } from './job.ts'
+import { JobItemList, MAX_JOB_ITEMS } from './job-items.ts'
+import type { JobJournalStore } from './job-journal.ts'
 
 const MAX_KEPT = 200
 const RETENTION_MS = 30 * 24 * 3_600_000
 
 /** True if an ended job is past retention. `rank` counts ended jobs from 0, newest first. */
-export function isExpired(
-  { finishedAt = '' }: Pick<Job, 'finishedAt'>,
+export function isEndedJobExpired(
+  { finishedAt = '' }: Pick<ReadonlyJob, 'finishedAt'>,
   { rank, now }: { rank: number; now: number },
 ): boolean {
   return !(rank < MAX_KEPT && now - Date.parse(finishedAt) < RETENTION_MS)
 }
 
-export interface EndedJobsParts {
-  readonly journals: JobJournals
+export interface EndedJobStoreParts {
+  readonly journals: JobJournalStore
   readonly now: () => number
   readonly log: Log
 }
 
 /** Jobs in a final state, kept for 30 days, 200 at most. Their items stay in the journals. */
-export class EndedJobs {
-  readonly #parts: EndedJobsParts
-  readonly #jobs = new Map<string, Job>()
+export class EndedJobStore {
+  readonly #parts: EndedJobStoreParts
+  readonly #jobs = new Map<string, ReadonlyJob>()
   /** Items of the jobs that were viewed last. The limit has room for two jobs of the largest size. */
-  readonly #items = new LRUCache<string, JobItems>({
-    maxSize: 2 * (MAX_ITEMS + 1),
+  readonly #items = new LRUCache<string, JobItemList>({
+    maxSize: 2 * (MAX_JOB_ITEMS + 1),
     sizeCalculation: (items) => items.size + 1,
   })
-  readonly #reading = new SingleFlight<JobItems>()
+  readonly #reading = new SingleFlight<JobItemList>()
 
-  constructor(parts: EndedJobsParts) {
+  constructor(parts: EndedJobStoreParts) {
     this.#parts = parts
   }
 
-  add(job: Job): void {
+  add(job: ReadonlyJob): void {
     this.#jobs.set(job.id, job)
   }
 
-  get(id: string): Job | undefined {
+  get(id: string): ReadonlyJob | undefined {
     return this.#jobs.get(id)
   }
 
-  all(): Iterable<Job> {
+  all(): Iterable<ReadonlyJob> {
     return this.#jobs.values()
   }
 
   /** @throws MirrorError `STORAGE_FAILED` */
-  async items(id: string): Promise<JobItems> {
+  async items(id: string): Promise<JobItemList> {
     const seen = this.#items.get(id)
     if (seen !== undefined) return seen
     const { done } = this.#reading.run(id, async () => {
-      const items = new JobItems()
+      const items = new JobItemList()
       for (const item of await this.#parts.journals.items(id)) items.restore(item)
       this.#items.set(id, items)
       return items
@@ -67,7 +67,7 @@ export class EndedJobs {
     const { journals, now, log } = this.#parts
     const newestFirst = [...this.#jobs.values()].sort((a, b) => (a.id < b.id ? 1 : -1))
     for (const [rank, { id, finishedAt = '' }] of newestFirst.entries()) {
-      if (!isExpired({ finishedAt }, { rank, now: now() })) continue
+      if (!isEndedJobExpired({ finishedAt }, { rank, now: now() })) continue
       try {
         await journals.delete(id)
         this.#jobs.delete(id)

@@ -1,24 +1,24 @@
 import { MirrorError } from '../../../base/errors.ts'
-import type { Job, JobItem, JobOutcome, JobResult } from './job.ts'
+import type { JobItemResult, JobOutcome, ReadonlyJob, ReadonlyJobItem } from './job.ts'
 
-export const MAX_ITEMS = 100_000
+export const MAX_JOB_ITEMS = 100_000
 
 /** Which items to list. The outcome `failed` stands for every unsuccessful one. */
-export interface JobItemQuery {
+export interface JobItemFilter {
   readonly after?: string
   readonly limit: number
   readonly outcome?: JobOutcome
 }
 
 /** One page of a list. `next` is the `after` of the next page; without it, this is the last one. */
-export interface JobPage<T> {
+export interface JobListingPage<T> {
   readonly items: readonly T[]
   readonly next?: string
 }
 
 /** The items of one job in insertion order, with their totals. */
-export class JobItems {
-  readonly #items: JobItem[] = []
+export class JobItemList {
+  readonly #items: ReadonlyJobItem[] = []
   readonly #indexes = new Map<string, number>()
   readonly #outcomes: Record<JobOutcome, number> = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0 }
   #bytes = 0
@@ -29,21 +29,21 @@ export class JobItems {
     return this.#items.length
   }
 
-  get outcomes(): Job['outcomes'] {
+  get outcomes(): ReadonlyJob['outcomes'] {
     return { ...this.#outcomes }
   }
 
-  get progress(): Job['progress'] {
+  get progress(): ReadonlyJob['progress'] {
     const done = Object.values(this.#outcomes).reduce((sum, count) => sum + count, 0)
     return { done, total: this.size, bytes: this.#bytes, totalBytes: this.#sized === 0 ? null : this.#totalBytes }
   }
 
-  get(item: string): JobItem | undefined {
+  get(item: string): ReadonlyJobItem | undefined {
     const index = this.#indexes.get(item)
     return index === undefined ? undefined : this.#items[index]
   }
 
-  all(): Iterable<JobItem> {
+  all(): Iterable<ReadonlyJobItem> {
     return this.#items.values()
   }
 
@@ -67,33 +67,33 @@ export class JobItems {
    * Sets an item's outcome, and adds the item if needed. Returns undefined if it already had an outcome.
    * @throws MirrorError `REQUEST_INVALID` beyond 100,000 items
    */
-  settle(item: string, { bytes = 0, ...rest }: JobResult): JobItem | undefined {
+  settle(item: string, { bytes = 0, ...rest }: JobItemResult): ReadonlyJobItem | undefined {
     const before = this.get(item)
     if (before !== undefined && before.outcome !== null) return undefined
     // The rest of a failed download is no longer expected, so it leaves the total.
-    const settled: JobItem = { item, ...rest, bytes, ...(bytes === 0 ? {} : { totalBytes: bytes }) }
+    const settled: ReadonlyJobItem = { item, ...rest, bytes, ...(bytes === 0 ? {} : { totalBytes: bytes }) }
     this.#put(settled)
     return settled
   }
 
   /** Turns a successful outcome into a failure; undefined if the item was not successful. */
-  markLost(item: string, reason: string): JobItem | undefined {
+  markLost(item: string, reason: string): ReadonlyJobItem | undefined {
     const before = this.get(item)
-    if (before === undefined || !isHere(before)) return undefined
-    const lost: JobItem = { ...before, outcome: 'failed', reason }
+    if (before === undefined || !isJobItemSuccessful(before)) return undefined
+    const lost: ReadonlyJobItem = { ...before, outcome: 'failed', reason }
     this.#put(lost)
     return lost
   }
 
   /** Restores an item from the journal. The last entry of an item counts. */
-  restore(item: JobItem): void {
+  restore(item: ReadonlyJobItem): void {
     this.#put(item)
   }
 
   /** An unknown `after` gives the first page. */
-  page({ after, limit, outcome }: JobItemQuery): JobPage<JobItem> {
+  page({ after, limit, outcome }: JobItemFilter): JobListingPage<ReadonlyJobItem> {
     const index = after === undefined ? undefined : this.#indexes.get(after)
-    const items: JobItem[] = []
+    const items: ReadonlyJobItem[] = []
     for (let at = index === undefined ? 0 : index + 1; at < this.#items.length; at++) {
       const item = this.#items[at]
       if (item === undefined || !matchesOutcome(item, outcome)) continue
@@ -104,10 +104,10 @@ export class JobItems {
     return { items }
   }
 
-  #put(item: JobItem): void {
+  #put(item: ReadonlyJobItem): void {
     const index = this.#indexes.get(item.item)
     if (index === undefined) {
-      if (this.size >= MAX_ITEMS) throw tooManyItemsError()
+      if (this.size >= MAX_JOB_ITEMS) throw tooManyItemsError()
       this.#indexes.set(item.item, this.size)
       this.#items.push(item)
     } else {
@@ -118,7 +118,7 @@ export class JobItems {
     this.#count(item, 1)
   }
 
-  #count({ outcome, bytes, totalBytes }: JobItem, sign: 1 | -1): void {
+  #count({ outcome, bytes, totalBytes }: ReadonlyJobItem, sign: 1 | -1): void {
     if (outcome !== null) this.#outcomes[outcome] += sign
     this.#bytes += sign * bytes
     if (totalBytes === undefined) return
@@ -128,17 +128,17 @@ export class JobItems {
 }
 
 /** True if the item is cached: the job fetched it, or found it. */
-export function isHere({ outcome }: Pick<JobItem, 'outcome'>): boolean {
+export function isJobItemSuccessful({ outcome }: Pick<ReadonlyJobItem, 'outcome'>): boolean {
   return outcome === 'done' || outcome === 'held'
 }
 
-function matchesOutcome({ outcome }: JobItem, wanted: JobOutcome | undefined): boolean {
+function matchesOutcome({ outcome }: ReadonlyJobItem, wanted: JobOutcome | undefined): boolean {
   if (wanted === undefined) return true
-  if (wanted === 'failed') return outcome !== null && !isHere({ outcome })
+  if (wanted === 'failed') return outcome !== null && !isJobItemSuccessful({ outcome })
   return outcome === wanted
 }
 
 function tooManyItemsError(): MirrorError<'REQUEST_INVALID'> {
-  const problem = `a job may have at most ${MAX_ITEMS} items; split the request`
+  const problem = `a job may have at most ${MAX_JOB_ITEMS} items; split the request`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }

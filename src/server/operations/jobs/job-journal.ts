@@ -2,8 +2,8 @@ import { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
 import { PinnedRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
-import type { StateStore } from '../../store/state-store.ts'
-import { isFinal, type Job, type JobItem } from './job.ts'
+import type { InstanceStateStore } from '../../store/state-store.ts'
+import { isFinalJobState, type ReadonlyJob, type ReadonlyJobItem } from './job.ts'
 
 /*
  * Each job has a journal. The first entry is the job, with its request until the job ends. The next entries record
@@ -14,7 +14,7 @@ const JOURNAL_PREFIX = 'jobs-'
 
 const count = z.int().nonnegative()
 const outcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
-const jobItem: z.ZodType<JobItem> = z.object({
+const jobItem: z.ZodType<ReadonlyJobItem> = z.object({
   item: z.string(),
   outcome: outcome.nullable(),
   reason: z.string().exactOptional(),
@@ -24,7 +24,7 @@ const jobItem: z.ZodType<JobItem> = z.object({
   refs: z.array(PinnedRef).exactOptional(),
 })
 /** An entry of a coverage report, as it is stored. */
-export const NotCoveredRecord = z.object({
+export const storedUncoveredDependencySchema = z.object({
   file: z.string(),
   line: count.exactOptional(),
   reason: z.string(),
@@ -34,13 +34,13 @@ export const NotCoveredRecord = z.object({
 const coverage = z.object({
   roots: z.array(z.object({ path: z.string(), clients: z.array(z.enum(['terraform', 'tofu'])) })),
   rootCount: count,
-  notCovered: z.array(NotCoveredRecord),
+  notCovered: z.array(storedUncoveredDependencySchema),
   notCoveredCount: count,
   optionalFailures: count,
-  warnings: z.array(NotCoveredRecord).exactOptional(),
+  warnings: z.array(storedUncoveredDependencySchema).exactOptional(),
 })
 /** A job, as it is stored. */
-export const JobRecord: z.ZodType<Job> = z.object({
+export const storedJobSchema: z.ZodType<ReadonlyJob> = z.object({
   id: z.string(),
   kind: z.enum(['warm', 'verify']),
   state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
@@ -52,7 +52,7 @@ export const JobRecord: z.ZodType<Job> = z.object({
   outcomes: z.record(outcome, count),
   coverage: coverage.exactOptional(),
 })
-const head = z.object({ format: z.literal(1), job: JobRecord, request: z.unknown().optional() })
+const head = z.object({ format: z.literal(1), job: storedJobSchema, request: z.unknown().optional() })
 const entry = z.union([
   z.strictObject({ item: jobItem }),
   z.strictObject({ startedAt: z.string() }),
@@ -60,23 +60,23 @@ const entry = z.union([
 ])
 
 /** An entry that is written while the job runs. */
-export type JobEntry = z.infer<typeof entry>
+export type JobJournalEntry = z.infer<typeof entry>
 
 /** A job, as read from its journal. */
 export interface StoredJob {
-  readonly job: Job
+  readonly job: ReadonlyJob
   readonly request: unknown
-  readonly items: readonly JobItem[]
+  readonly items: readonly ReadonlyJobItem[]
   readonly startedAt: string | undefined
   readonly cancelledAt: string | undefined
 }
 
 /** The job journals in the state store. An unreadable journal is logged and left in place, and affects no other job. */
-export class JobJournals {
-  readonly #store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
+export class JobJournalStore {
+  readonly #store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>
   readonly #log: Log
 
-  constructor(store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>, log: Log) {
+  constructor(store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>, log: Log) {
     this.#store = store
     this.#log = log
   }
@@ -84,7 +84,7 @@ export class JobJournals {
   /** The ids of all jobs, in any order. @throws MirrorError `STORAGE_FAILED` */
   async ids(): Promise<string[]> {
     const names = await this.#store.journals()
-    return names.filter((name) => name.startsWith(JOURNAL_PREFIX)).map(jobIdOf)
+    return names.filter((name) => name.startsWith(JOURNAL_PREFIX)).map(getJobIdFromJournalName)
   }
 
   /**
@@ -96,7 +96,7 @@ export class JobJournals {
   }
 
   /** Durable when it resolves. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
-  async create(created: Job, request: unknown): Promise<void> {
+  async create(created: ReadonlyJob, request: unknown): Promise<void> {
     await using journal = await this.open(created.id)
     await journal.append({ format: 1, job: created, request })
   }
@@ -105,7 +105,7 @@ export class JobJournals {
   async load(id: string): Promise<Omit<StoredJob, 'request'> | undefined> {
     try {
       await using journal = await this.open(id)
-      return await readJob(journal, { until: (stored) => isFinal(stored.state) })
+      return await readJobJournal(journal, { until: (stored) => isFinalJobState(stored.state) })
     } catch (error) {
       this.#log.error({ job: id, err: error }, 'cannot read the journal of a job: the job is lost')
       return undefined
@@ -113,9 +113,9 @@ export class JobJournals {
   }
 
   /** The items of a job that has ended. @throws MirrorError `STORAGE_FAILED` */
-  async items(id: string): Promise<readonly JobItem[]> {
+  async items(id: string): Promise<readonly ReadonlyJobItem[]> {
     await using journal = await this.open(id)
-    return (await readJob(journal)).items
+    return (await readJobJournal(journal)).items
   }
 
   /**
@@ -127,12 +127,12 @@ export class JobJournals {
   }
 }
 
-export function jobIdOf(journalName: string): string {
+export function getJobIdFromJournalName(journalName: string): string {
   return journalName.slice(JOURNAL_PREFIX.length)
 }
 
 /** The items in any part of a journal. */
-export function itemsIn(lines: readonly unknown[]): JobItem[] {
+export function parseJobJournalItems(lines: readonly unknown[]): ReadonlyJobItem[] {
   return lines.map((line) => entry.safeParse(line).data).flatMap((data) => (data && 'item' in data ? [data.item] : []))
 }
 
@@ -140,12 +140,12 @@ export function itemsIn(lines: readonly unknown[]): JobItem[] {
  * Reads a whole journal, or only its first entry if `until` returns true.
  * @throws Error if the first entry is damaged
  */
-export async function readJob(
+export async function readJobJournal(
   journal: Journal,
-  { until = () => false }: { until?: (stored: Job) => boolean } = {},
+  { until = () => false }: { until?: (stored: ReadonlyJob) => boolean } = {},
 ): Promise<StoredJob> {
   let first: z.infer<typeof head> | undefined
-  const items: JobItem[] = []
+  const items: ReadonlyJobItem[] = []
   const timestamps: { startedAt?: string; cancelledAt?: string } = {}
   for await (const line of journal.read()) {
     if (first === undefined) {
@@ -165,11 +165,15 @@ export async function readJob(
 }
 
 /** Replaces all entries by the final state of the job. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
-export async function writeEnd(journal: Journal, ended: Job, items: Iterable<JobItem>): Promise<void> {
+export async function writeFinalJobState(
+  journal: Journal,
+  ended: ReadonlyJob,
+  items: Iterable<ReadonlyJobItem>,
+): Promise<void> {
   await journal.replace(endEntries(ended, items))
 }
 
-function* endEntries(ended: Job, items: Iterable<JobItem>): Generator<unknown> {
+function* endEntries(ended: ReadonlyJob, items: Iterable<ReadonlyJobItem>): Generator<unknown> {
   yield { format: 1, job: ended }
   for (const item of items) yield { item }
 }

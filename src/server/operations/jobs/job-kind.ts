@@ -1,9 +1,9 @@
 import type { z } from 'zod'
 import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
-import type { Job, JobCoverage, JobItem, JobKindName, JobResult } from './job.ts'
+import type { JobItemResult, JobKindName, ReadonlyJob, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
 
 /** Implements one kind of job. After a restart, `run` is called again with the outcomes so far. */
-export interface JobKind<Request> {
+export interface JobHandler<Request> {
   readonly kind: JobKindName
   /** Parses a stored request after a restart. */
   readonly request: z.ZodType<Request>
@@ -20,7 +20,7 @@ export interface JobContext {
   /** Aborts when the job is cancelled or the process stops. All work must end soon then. */
   readonly signal: AbortSignal
   /** Outcomes from before a restart, by item. These items must not be repeated. */
-  readonly settled: ReadonlyMap<string, JobItem>
+  readonly settled: ReadonlyMap<string, ReadonlyJobItem>
   /**
    * Adds items without an outcome. Existing ones stay as they are.
    * @throws MirrorError `REQUEST_INVALID` beyond 100,000 items
@@ -29,15 +29,15 @@ export interface JobContext {
   /** Reports the bytes of an item so far, and its total size if known. Cheap enough for every chunk. */
   progress(item: string, bytes: number, totalBytes?: number): void
   /** Sets the outcome of an item, and adds it if needed. Only the first outcome counts. */
-  settle(item: string, result: JobResult): void
+  settle(item: string, result: JobItemResult): void
   /** Changes a successful item to `failed`, because it was deleted since. Other items stay as they are. */
   markLost(item: string, reason: string): void
   /** Records the commits that the refs of a repository had. */
   recordRefs(item: string, refs: readonly PinnedRef[]): void
   /** Sets the coverage report of the job. It becomes durable when the job ends. */
-  report(coverage: JobCoverage): void
+  report(coverage: ReadonlyWarmCoverage): void
   /** The job and all its items, as they are now. */
-  snapshot(): { readonly job: Job; readonly items: readonly JobItem[] }
+  snapshot(): { readonly job: ReadonlyJob; readonly items: readonly ReadonlyJobItem[] }
   /**
    * Runs `work` for each item, a few in parallel. Pauses while clients wait for origins, and stops when the signal
    * aborts or `work` throws.

@@ -1,9 +1,9 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import type { ClientWork } from '../../mirror/client-work.ts'
-import type { Job, JobKindName } from './job.ts'
-import { type JobJournals, readJob, writeEnd } from './job-journal.ts'
-import type { JobKind } from './job-kind.ts'
+import type { ClientFetchTracker } from '../../mirror/client-work.ts'
+import type { JobKindName, ReadonlyJob } from './job.ts'
+import { type JobJournalStore, readJobJournal, writeFinalJobState } from './job-journal.ts'
+import type { JobHandler } from './job-kind.ts'
 import { JobRun } from './job-run.ts'
 import type { LiveJob } from './live-job.ts'
 
@@ -11,9 +11,9 @@ import type { LiveJob } from './live-job.ts'
 const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 2, verify: 1 }
 
 export interface JobQueueParts {
-  readonly journals: JobJournals
-  readonly findHandler: (name: JobKindName) => JobKind<unknown> | undefined
-  readonly clientWork: ClientWork
+  readonly journals: JobJournalStore
+  readonly findHandler: (name: JobKindName) => JobHandler<unknown> | undefined
+  readonly clientWork: ClientFetchTracker
   /** Called once a job is in a final state. */
   readonly onEnd: (live: LiveJob) => void
   readonly now: () => number
@@ -30,7 +30,7 @@ interface RunningJob {
 }
 
 /** The final state of a job; undefined if the process stops, and the next one will resume the job. */
-type FinalState = Pick<Job, 'state' | 'reason'> | undefined
+type FinalState = Pick<ReadonlyJob, 'state' | 'reason'> | undefined
 
 /** Runs jobs in order, with a limit for each kind. */
 export class JobQueue {
@@ -119,7 +119,7 @@ export class JobQueue {
     const { live } = running
     const { journals, clientWork } = this.#parts
     await using journal = await journals.open(live.id)
-    const { request } = await readJob(journal, { until: () => true })
+    const { request } = await readJobJournal(journal, { until: () => true })
     const run = new JobRun(live, { journal, clientWork })
     running.run = run
     if (running.stopReason !== undefined) run.end(running.stopReason)
@@ -131,7 +131,7 @@ export class JobQueue {
     if (end === undefined) return undefined
     const ended = { ...end, finishedAt: this.#time() }
     // Watchers learn of the end only when it is durable.
-    await writeEnd(journal, { ...live.job, ...ended }, live.items.all())
+    await writeFinalJobState(journal, { ...live.job, ...ended }, live.items.all())
     live.change(ended)
     return end
   }
@@ -162,7 +162,7 @@ export class JobQueue {
     const ended = { state: 'cancelled', finishedAt: this.#time() } as const
     try {
       await using journal = await this.#parts.journals.open(live.id)
-      await writeEnd(journal, { ...live.job, ...ended }, live.items.all())
+      await writeFinalJobState(journal, { ...live.job, ...ended }, live.items.all())
     } catch (error) {
       this.add(live)
       throw error

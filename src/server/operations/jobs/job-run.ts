@@ -1,10 +1,10 @@
-import { each } from '../../../base/concurrency/each.ts'
-import { withPauses } from '../../../base/concurrency/pause.ts'
+import { forEachConcurrently } from '../../../base/concurrency/each.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
 import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
-import type { ClientWork } from '../../mirror/client-work.ts'
+import type { ClientFetchTracker } from '../../mirror/client-work.ts'
 import type { Journal } from '../../store/journal.ts'
-import type { JobCoverage, JobItem, JobResult } from './job.ts'
-import type { JobEntry } from './job-journal.ts'
+import type { JobItemResult, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
+import type { JobJournalEntry } from './job-journal.ts'
 import type { JobContext } from './job-kind.ts'
 import type { LiveJob } from './live-job.ts'
 
@@ -17,14 +17,14 @@ const MAX_UNWRITTEN = 64
 
 /** One run of a job. It writes outcomes to the journal. */
 export class JobRun implements JobContext {
-  readonly settled: ReadonlyMap<string, JobItem>
+  readonly settled: ReadonlyMap<string, ReadonlyJobItem>
   readonly #live: LiveJob
   readonly #journal: Journal
-  readonly #clientWork: ClientWork
+  readonly #clientWork: ClientFetchTracker
   readonly #abortController = new AbortController()
   readonly #writing = new Set<Promise<void>>()
 
-  constructor(live: LiveJob, { journal, clientWork }: { journal: Journal; clientWork: ClientWork }) {
+  constructor(live: LiveJob, { journal, clientWork }: { journal: Journal; clientWork: ClientFetchTracker }) {
     this.#live = live
     this.#journal = journal
     this.#clientWork = clientWork
@@ -48,7 +48,7 @@ export class JobRun implements JobContext {
     this.#live.updateProgress(item, bytes, totalBytes)
   }
 
-  settle(item: string, result: JobResult): void {
+  settle(item: string, result: JobItemResult): void {
     // Once the job stops, an aborted item is no failure: the next run repeats it.
     if (this.signal.aborted) return
     const settled = this.#live.settle(item, result)
@@ -67,7 +67,7 @@ export class JobRun implements JobContext {
     this.write({ item: { ...item, refs } })
   }
 
-  report(coverage: JobCoverage): void {
+  report(coverage: ReadonlyWarmCoverage): void {
     this.#live.change({ coverage })
   }
 
@@ -76,15 +76,15 @@ export class JobRun implements JobContext {
   }
 
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(
-      withPauses(items),
+    return forEachConcurrently(
+      withEventLoopYields(items),
       { concurrency: CONCURRENCY, signal: this.signal, before: () => this.#waitForSlot() },
       work,
     )
   }
 
   /** Writes an entry in the background. If that fails, the run stops. */
-  write(entry: JobEntry): void {
+  write(entry: JobJournalEntry): void {
     const writing: Promise<void> = this.#journal
       .append(entry)
       .catch((error: unknown) => this.#abortController.abort(error))

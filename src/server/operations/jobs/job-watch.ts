@@ -1,25 +1,25 @@
 import { setTimeout } from 'node:timers/promises'
-import { isFinal, type Job, type JobEvent, type JobItem } from './job.ts'
+import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent, type ReadonlyJobItem } from './job.ts'
 
 /** Time between two batches of events. Several changes of an item in that time become one event. */
 const BATCH_MS = 100
 
-export interface Watched {
-  readonly job: Job
-  item(name: string): JobItem | undefined
+export interface WatchedJob {
+  readonly job: ReadonlyJob
+  item(name: string): ReadonlyJobItem | undefined
 }
 
 /**
  * The events of a job for one watcher. A slow watcher gets fewer events, but never outdated ones. Only the names of
  * changed items are stored, so memory stays bounded.
  */
-export class JobWatch {
-  readonly #watched: Watched
+export class JobWatcher {
+  readonly #watched: WatchedJob
   #changed = new Set<string>()
   #jobChanged = false
   #next = Promise.withResolvers<void>()
 
-  constructor(watched: Watched) {
+  constructor(watched: WatchedJob) {
     this.#watched = watched
   }
 
@@ -31,10 +31,10 @@ export class JobWatch {
   }
 
   /** The current job first, then changed items and the job again, until the job is final or the signal aborts. */
-  async *events(signal: AbortSignal): AsyncGenerator<JobEvent, void, undefined> {
+  async *events(signal: AbortSignal): AsyncGenerator<ReadonlyJobEvent, void, undefined> {
     const { job } = this.#watched
     yield { event: 'job', data: job }
-    let final = isFinal(job.state)
+    let final = isFinalJobState(job.state)
     while (!final && (await this.#waitForChanges(signal))) {
       const changed = this.#changed
       this.#changed = new Set()
@@ -45,8 +45,8 @@ export class JobWatch {
       }
       // Changes during this loop are in the next batch.
       const { job } = this.#watched
-      final = isFinal(job.state) && this.#changed.size === 0
-      if (final || !isFinal(job.state)) yield { event: 'job', data: job }
+      final = isFinalJobState(job.state) && this.#changed.size === 0
+      if (final || !isFinalJobState(job.state)) yield { event: 'job', data: job }
     }
   }
 

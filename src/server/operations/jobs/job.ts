@@ -1,18 +1,18 @@
-import type { Fixed } from '../../../admin-api/common.ts'
+import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type * as api from '../../../admin-api/jobs.ts'
 
 /** Work in the background that survives restarts. */
-export type Job = Fixed<api.Job>
-export type JobKindName = Job['kind']
-export type JobState = Job['state']
-export type JobItem = Fixed<api.JobItem>
-export type JobOutcome = api.JobOutcome
-export type JobEvent = Fixed<api.JobEvent>
-export type JobCoverage = Fixed<api.Coverage>
-export type NotCovered = Fixed<api.NotCovered>
+export type ReadonlyJob = DeepReadonly<api.Job>
+export type JobKindName = ReadonlyJob['kind']
+export type JobState = ReadonlyJob['state']
+export type ReadonlyJobItem = DeepReadonly<api.JobItem>
+export type JobOutcome = api.JobItemOutcome
+export type ReadonlyJobEvent = DeepReadonly<api.JobEvent>
+export type ReadonlyWarmCoverage = DeepReadonly<api.WarmCoverage>
+export type ReadonlyUncoveredDependency = DeepReadonly<api.UncoveredDependency>
 
 /** The result for one item. `bytes` is its size, if known. */
-export interface JobResult {
+export interface JobItemResult {
   readonly outcome: JobOutcome
   readonly reason?: string | undefined
   readonly code?: string | undefined
@@ -20,6 +20,6 @@ export interface JobResult {
 }
 
 /** True in a state that a job never leaves. */
-export function isFinal(state: JobState): boolean {
+export function isFinalJobState(state: JobState): boolean {
   return state === 'done' || state === 'failed' || state === 'cancelled'
 }

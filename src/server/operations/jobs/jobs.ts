@@ -2,23 +2,29 @@ import { randomInt } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { JobObserver } from '../../cache/observer.ts'
-import type { ClientWork } from '../../mirror/client-work.ts'
-import type { StateStore } from '../../store/state-store.ts'
-import { EndedJobs } from './ended-jobs.ts'
-import { isFinal, type Job, type JobEvent, type JobItem, type JobKindName } from './job.ts'
-import type { JobItemQuery, JobItems, JobPage } from './job-items.ts'
-import { JobJournals } from './job-journal.ts'
-import type { JobKind } from './job-kind.ts'
+import type { ClientFetchTracker } from '../../mirror/client-work.ts'
+import type { InstanceStateStore } from '../../store/state-store.ts'
+import { EndedJobStore } from './ended-jobs.ts'
+import {
+  isFinalJobState,
+  type JobKindName,
+  type ReadonlyJob,
+  type ReadonlyJobEvent,
+  type ReadonlyJobItem,
+} from './job.ts'
+import type { JobItemFilter, JobItemList, JobListingPage } from './job-items.ts'
+import { JobJournalStore } from './job-journal.ts'
+import type { JobHandler } from './job-kind.ts'
 import { JobQueue } from './job-queue.ts'
-import { type JobHead, LiveJob } from './live-job.ts'
+import { type JobWithoutTotals, LiveJob } from './live-job.ts'
 
 const MAX_WAITING = 100
 /** An id begins with its creation time, written in this many digits of base 36. */
 const TIME_DIGITS = 9
 
-export interface JobsParts {
-  readonly store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
-  readonly clientWork: ClientWork
+export interface JobSchedulerParts {
+  readonly store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>
+  readonly clientWork: ClientFetchTracker
   readonly observer?: JobObserver
   readonly now: () => number
   readonly log: Log
@@ -28,25 +34,25 @@ export interface JobsParts {
  * Runs background jobs. Each job has a journal, so the next process resumes unfinished jobs, and skips items that have
  * an outcome. Up to 200 ended jobs are kept for 30 days.
  */
-export class Jobs {
+export class JobScheduler {
   readonly #now: () => number
   readonly #observer: JobObserver | undefined
-  readonly #journals: JobJournals
+  readonly #journals: JobJournalStore
   readonly #queue: JobQueue
-  readonly #kinds = new Map<JobKindName, JobKind<unknown>>()
+  readonly #kinds = new Map<JobKindName, JobHandler<unknown>>()
   readonly #live = new Map<string, LiveJob>()
-  readonly #ended: EndedJobs
+  readonly #ended: EndedJobStore
   readonly #closing = new AbortController()
   #lastIdAt = 0
   /** Jobs whose journals are being created. They count as queued. */
   #creating = 0
 
-  constructor({ store, clientWork, observer, now, log }: JobsParts) {
-    const journals = new JobJournals(store, log)
+  constructor({ store, clientWork, observer, now, log }: JobSchedulerParts) {
+    const journals = new JobJournalStore(store, log)
     this.#now = now
     this.#observer = observer
     this.#journals = journals
-    this.#ended = new EndedJobs({ journals, now, log })
+    this.#ended = new EndedJobStore({ journals, now, log })
     const findHandler = (name: JobKindName) => this.#kinds.get(name)
     this.#queue = new JobQueue({
       journals,
@@ -59,21 +65,21 @@ export class Jobs {
   }
 
   /** Adds a kind. Must be called before a job of that kind starts or resumes. */
-  register<Request>(kind: JobKind<Request>): void {
+  register<Request>(kind: JobHandler<Request>): void {
     // Safe: `run` gets what the schema of the kind has parsed.
-    this.#kinds.set(kind.kind, kind as JobKind<unknown>)
+    this.#kinds.set(kind.kind, kind as JobHandler<unknown>)
   }
 
   /**
    * Starts or queues a job. It is durable when this resolves.
    * @throws MirrorError `TOO_MANY_JOBS`, `SHUTTING_DOWN`, `STORAGE_*`, or any error from the handler's `check`
    */
-  async start<Request>(kind: JobKind<Request>, request: Request): Promise<Job> {
+  async start<Request>(kind: JobHandler<Request>, request: Request): Promise<ReadonlyJob> {
     await kind.check?.(request)
     this.#closing.signal.throwIfAborted()
     if (this.#queue.waiting + this.#creating >= MAX_WAITING) throw tooManyJobs()
     const createdAt = new Date(this.#now()).toISOString()
-    const head: JobHead = { id: this.#newId(), kind: kind.kind, state: 'queued', createdAt }
+    const head: JobWithoutTotals = { id: this.#newId(), kind: kind.kind, state: 'queued', createdAt }
     const { job } = new LiveJob(head)
     this.#creating += 1
     try {
@@ -102,7 +108,7 @@ export class Jobs {
     const stored = this.#live.has(id) ? undefined : await this.#journals.load(id)
     if (stored === undefined) return
     const { progress: _, outcomes: __, ...head } = stored.job
-    if (isFinal(head.state)) {
+    if (isFinalJobState(head.state)) {
       this.#ended.add(stored.job)
       return
     }
@@ -129,20 +135,20 @@ export class Jobs {
   }
 
   /** A job that is queued or running. */
-  findUnfinished(id: string): Job | undefined {
+  findUnfinished(id: string): ReadonlyJob | undefined {
     return this.#live.get(id)?.job
   }
 
   /** Newest first. `after` is the `next` of the previous page. */
-  list({ after, limit }: { readonly after?: string; readonly limit: number }): JobPage<Job> {
+  list({ after, limit }: { readonly after?: string; readonly limit: number }): JobListingPage<ReadonlyJob> {
     const all = [...this.#ended.all(), ...Array.from(this.#live.values(), ({ job }) => job)]
-    return pageOfJobs(all, { after, limit })
+    return paginateJobs(all, { after, limit })
   }
 
   /** @throws MirrorError `ITEM_NOT_FOUND` */
-  get(id: string): Job {
+  get(id: string): ReadonlyJob {
     const job = this.#live.get(id)?.job ?? this.#ended.get(id)
-    if (job === undefined) throw unknownJob(id)
+    if (job === undefined) throw jobNotFoundError(id)
     return job
   }
 
@@ -150,12 +156,12 @@ export class Jobs {
    * A page of a job's items, in insertion order.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
-  async items(id: string, query: JobItemQuery): Promise<JobPage<JobItem>> {
+  async items(id: string, query: JobItemFilter): Promise<JobListingPage<ReadonlyJobItem>> {
     return (await this.#itemsOf(id)).page(query)
   }
 
   /** All items of a job. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
-  async itemsOf(id: string): Promise<JobItem[]> {
+  async itemsOf(id: string): Promise<ReadonlyJobItem[]> {
     return [...(await this.#itemsOf(id)).all()]
   }
 
@@ -164,7 +170,7 @@ export class Jobs {
    * reader gets fewer events, but never outdated ones.
    * @throws MirrorError `ITEM_NOT_FOUND` before the first event
    */
-  events(id: string, signal: AbortSignal): AsyncIterable<JobEvent> {
+  events(id: string, signal: AbortSignal): AsyncIterable<ReadonlyJobEvent> {
     const live = this.#live.get(id)
     if (live !== undefined) return live.events(AbortSignal.any([signal, this.#closing.signal]))
     return onlyEvent({ event: 'job', data: this.get(id) })
@@ -175,7 +181,7 @@ export class Jobs {
    * for. An ended job is unchanged.
    * @throws MirrorError `ITEM_NOT_FOUND`, `SHUTTING_DOWN`, `STORAGE_*`
    */
-  async cancel(id: string): Promise<Job> {
+  async cancel(id: string): Promise<ReadonlyJob> {
     const live = this.#live.get(id)
     if (live === undefined) return this.get(id)
     this.#closing.signal.throwIfAborted()
@@ -189,7 +195,7 @@ export class Jobs {
     await this.#queue.close()
   }
 
-  async #itemsOf(id: string): Promise<JobItems> {
+  async #itemsOf(id: string): Promise<JobItemList> {
     const live = this.#live.get(id)
     if (live !== undefined) return live.items
     this.get(id)
@@ -212,10 +218,10 @@ export class Jobs {
 }
 
 /** One page of jobs, newest first. */
-export function pageOfJobs(
-  all: readonly Job[],
+export function paginateJobs(
+  all: readonly ReadonlyJob[],
   { after, limit }: { after?: string | undefined; limit: number },
-): JobPage<Job> {
+): JobListingPage<ReadonlyJob> {
   const items = all
     .filter(({ id }) => after === undefined || id < after)
     .sort((a, b) => (a.id < b.id ? 1 : -1))
@@ -224,7 +230,7 @@ export function pageOfJobs(
   return items.length <= limit || last === undefined ? { items } : { items: items.slice(0, limit), next: last.id }
 }
 
-async function* onlyEvent(event: JobEvent): AsyncGenerator<JobEvent, void, undefined> {
+async function* onlyEvent(event: ReadonlyJobEvent): AsyncGenerator<ReadonlyJobEvent, void, undefined> {
   yield event
 }
 
@@ -233,7 +239,7 @@ function timeOfId(id: string): number {
   return /^[0-9a-z]{9}-/.test(id) ? Number.parseInt(id.slice(0, TIME_DIGITS), 36) : 0
 }
 
-export function unknownJob(id: string): MirrorError<'ITEM_NOT_FOUND'> {
+export function jobNotFoundError(id: string): MirrorError<'ITEM_NOT_FOUND'> {
   return new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id.slice(0, 80))}`, {
     item: id.slice(0, 80),
   })

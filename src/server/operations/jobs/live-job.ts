@@ -1,18 +1,25 @@
 import type { JobObserver } from '../../cache/observer.ts'
-import { isFinal, type Job, type JobEvent, type JobItem, type JobKindName, type JobResult } from './job.ts'
-import { JobItems } from './job-items.ts'
-import { JobWatch } from './job-watch.ts'
+import {
+  isFinalJobState,
+  type JobItemResult,
+  type JobKindName,
+  type ReadonlyJob,
+  type ReadonlyJobEvent,
+  type ReadonlyJobItem,
+} from './job.ts'
+import { JobItemList } from './job-items.ts'
+import { JobWatcher } from './job-watch.ts'
 
-export type JobHead = Omit<Job, 'progress' | 'outcomes'>
+export type JobWithoutTotals = Omit<ReadonlyJob, 'progress' | 'outcomes'>
 
 /** A queued or running job, with its items and watchers. */
 export class LiveJob {
-  readonly items = new JobItems()
-  readonly #watchers = new Set<JobWatch>()
+  readonly items = new JobItemList()
+  readonly #watchers = new Set<JobWatcher>()
   readonly #observer: JobObserver | undefined
-  #head: JobHead
+  #head: JobWithoutTotals
 
-  constructor(head: JobHead, observer?: JobObserver) {
+  constructor(head: JobWithoutTotals, observer?: JobObserver) {
     this.#head = head
     this.#observer = observer
     observer?.jobStateChanged({ kind: head.kind, to: head.state })
@@ -26,17 +33,17 @@ export class LiveJob {
     return this.#head.kind
   }
 
-  get job(): Job {
+  get job(): ReadonlyJob {
     return { ...this.#head, progress: this.items.progress, outcomes: this.items.outcomes }
   }
 
-  item(name: string): JobItem | undefined {
+  item(name: string): ReadonlyJobItem | undefined {
     return this.items.get(name)
   }
 
-  change(change: Partial<Pick<Job, 'state' | 'reason' | 'startedAt' | 'finishedAt' | 'coverage'>>): void {
+  change(change: Partial<Pick<ReadonlyJob, 'state' | 'reason' | 'startedAt' | 'finishedAt' | 'coverage'>>): void {
     const { kind, state: from } = this.#head
-    if (isFinal(from)) return
+    if (isFinalJobState(from)) return
     this.#head = { ...this.#head, ...change }
     const { state: to } = this.#head
     if (to !== from) this.#observer?.jobStateChanged({ kind, from, to })
@@ -58,7 +65,7 @@ export class LiveJob {
    * See `JobItemList.settle`.
    * @throws MirrorError `REQUEST_INVALID` beyond 100,000 items
    */
-  settle(item: string, result: JobResult): JobItem | undefined {
+  settle(item: string, result: JobItemResult): ReadonlyJobItem | undefined {
     const settled = this.items.settle(item, result)
     if (settled === undefined) return undefined
     this.#observer?.jobItemSettled({ kind: this.kind, outcome: result.outcome })
@@ -67,15 +74,15 @@ export class LiveJob {
   }
 
   /** See `JobItemList.markLost`. */
-  markLost(item: string, reason: string): JobItem | undefined {
+  markLost(item: string, reason: string): ReadonlyJobItem | undefined {
     const lost = this.items.markLost(item, reason)
     if (lost !== undefined) this.#notifyWatchers(item)
     return lost
   }
 
   /** See `JobScheduler.events`. */
-  async *events(signal: AbortSignal): AsyncGenerator<JobEvent, void, undefined> {
-    const watch = new JobWatch(this)
+  async *events(signal: AbortSignal): AsyncGenerator<ReadonlyJobEvent, void, undefined> {
+    const watch = new JobWatcher(this)
     this.#watchers.add(watch)
     try {
       yield* watch.events(signal)

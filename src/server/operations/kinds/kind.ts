@@ -1,30 +1,30 @@
 import type { RefreshResult } from '../../../admin-api/changes.ts'
-import type { Fact } from '../../../admin-api/explain.ts'
+import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import type { CachedModule, CachedPackage } from '../../../admin-api/stock.ts'
-import type { Addresses, ItemKind, ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { AddressByItemKind, ItemKind, ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { Call } from '../../mirror/call.ts'
-import type { OriginList } from '../../mirror/origin-lists.ts'
-import type { View } from '../../mirror/view.ts'
-import type { KnownVersions } from '../../mirror/visibility/version-research.ts'
-import type { ExplainedVersion } from '../maintenance/explanation-summary.ts'
-import type { Fetched } from '../prefetch/prefetch.ts'
-import type { OutgoingItem, RecordReader } from '../transfer/exported-item.ts'
+import type { RequestContext } from '../../mirror/call.ts'
+import type { OriginVersionList } from '../../mirror/origin-lists.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { VersionMetadataSource } from '../../mirror/visibility/version-research.ts'
+import type { VersionExplanation } from '../maintenance/explanation-summary.ts'
+import type { PrefetchResult } from '../prefetch/prefetch.ts'
+import type { ImportRecordReader, ItemToExport } from '../transfer/exported-item.ts'
 
 /** One version of an address, or one platform of that version. */
-export type Part = Pick<ItemVersion, 'version' | 'platform'>
+export type VersionAndPlatform = Pick<ItemVersion, 'version' | 'platform'>
 
 /** Everything that differs by kind when operators and jobs work on one address. Policies do not apply here. */
-export interface AddressOperations extends KnownVersions {
+export interface AddressOperations extends VersionMetadataSource {
   /** See `VersionListCache.fetch`. */
-  fetchList(call: Call): Promise<OriginList>
+  fetchList(call: RequestContext): Promise<OriginVersionList>
   /** The versions that clients can install from the cache, ascending. */
   cachedVersions(): Promise<Version[]>
   /** Facts about the address itself, which every explanation includes. */
-  explainAddress?(): Promise<Fact[]>
-  explainVersion(version: Version): Promise<Omit<ExplainedVersion, 'list'>>
+  explainAddress?(): Promise<ExplainFinding[]>
+  explainVersion(version: Version): Promise<Omit<VersionExplanation, 'list'>>
   /** Allows rejected archives to be downloaded again. */
   clearRejections?(version: Version | undefined): void
   /**
@@ -39,30 +39,30 @@ export interface AddressOperations extends KnownVersions {
   /** Each spelling under which a version is recorded, with the digests of its archives, cached or not. */
   findRecorded(version: Version): Promise<{ id: ItemVersion; digests: Sha256[] }[]>
   /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */
-  restore(part: Part, leaving: AbortSignal): Promise<void>
+  restore(part: VersionAndPlatform, leaving: AbortSignal): Promise<void>
   /** Fetches what policies need to check an item before it is prefetched. */
-  preparePrefetch?(part: Part, call: Call): Promise<void>
+  preparePrefetch?(part: VersionAndPlatform, call: RequestContext): Promise<void>
   /** As `PrefetchSource.fetch`. */
-  prefetch(part: Part, options: { maxBytes: number; shutdown: AbortSignal }): Promise<Fetched>
+  prefetch(part: VersionAndPlatform, options: { maxBytes: number; shutdown: AbortSignal }): Promise<PrefetchResult>
   /** `isFirst`: the export has no other item of this version yet. Undefined if a record or file is missing. */
-  export(part: Part, options: { isFirst: boolean }): Promise<OutgoingItem | undefined>
+  export(part: VersionAndPlatform, options: { isFirst: boolean }): Promise<ItemToExport | undefined>
 }
 
 /** The row that the admin API lists for each kind. */
-export interface Rows {
+export interface ListingRowByKind {
   provider: CachedPackage
   module: CachedModule
 }
 
-export type UsageOf = (name: string) => Pick<Rows[ItemKind], 'lastUsedAt' | 'hits' | 'pins'>
+export type ItemUsageLookup = (name: string) => Pick<ListingRowByKind[ItemKind], 'lastUsedAt' | 'hits' | 'pins'>
 
 /** The operations for one kind of item. Shared operations implement the common rules, and delegate the rest here. */
-export interface Kind<K extends ItemKind> {
-  at(address: Addresses[K]): AddressOperations
+export interface ItemKindOperations<K extends ItemKind> {
+  at(address: AddressByItemKind[K]): AddressOperations
   /** The rows of these items, in their order, without items that were removed meanwhile. */
-  describe(items: readonly CachedItem[], usageOf: UsageOf): Promise<Rows[K][]>
-  startImport(view: View, signal: AbortSignal): RecordReader
+  describe(items: readonly CachedItem[], usageOf: ItemUsageLookup): Promise<ListingRowByKind[K][]>
+  startImport(view: CallerView, signal: AbortSignal): ImportRecordReader
 }
 
 /** The table of kinds; `server/startup/use-cases.ts` fills it. */
-export type Kinds = { readonly [K in ItemKind]: Kind<K> }
+export type OperationsByKind = { readonly [K in ItemKind]: ItemKindOperations<K> }

@@ -1,19 +1,19 @@
-import type { Removal } from '../../../admin-api/publish.ts'
+import type { UnpublishRemoval } from '../../../admin-api/publish.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { forAddress, ITEM_KINDS, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { dispatchByItemKind, ITEM_KINDS, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
-import { ownCall } from '../../mirror/call.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
+import { createInternalContext } from '../../mirror/call.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { Kinds } from '../kinds/kind.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
 
-export interface CachedCopiesParts {
-  readonly kinds: Kinds
-  readonly inventory: Inventory
-  readonly removal: ItemRemoval
-  readonly holds: BlobHolds
+export interface CachedVersionRemoverParts {
+  readonly kinds: OperationsByKind
+  readonly inventory: CacheInventory
+  readonly removal: ItemRemover
+  readonly holds: BlobHoldTracker
   readonly blobs: Pick<BlobStore, 'stat'>
   /** True if the quarantine had this blob. */
   readonly deleteQuarantined: (digest: Sha256) => Promise<boolean>
@@ -24,10 +24,10 @@ export interface CachedCopiesParts {
  * Finds and deletes all copies of a version in the data directory, in any spelling, even if pinned. Methods throw
  * MirrorError `STORAGE_*`.
  */
-export class CachedCopies {
-  readonly #parts: CachedCopiesParts
+export class CachedVersionRemover {
+  readonly #parts: CachedVersionRemoverParts
 
-  constructor(parts: CachedCopiesParts) {
+  constructor(parts: CachedVersionRemoverParts) {
     this.#parts = parts
   }
 
@@ -39,7 +39,9 @@ export class CachedCopies {
 
   /** The digests of a version's archives, including evicted ones. */
   async findDigests(item: ItemVersion): Promise<Sha256[]> {
-    return (await forAddress(this.#parts.kinds, item).findRecorded(item.version)).flatMap(({ digests }) => digests)
+    return (await dispatchByItemKind(this.#parts.kinds, item).findRecorded(item.version)).flatMap(
+      ({ digests }) => digests,
+    )
   }
 
   /** Deletes a version's records, so that it is no longer served. Returns the names of the items that were cached. */
@@ -48,14 +50,15 @@ export class CachedCopies {
     const forget = async (id: ItemVersion) => (await removal.removeVersion(id, 'invalid', { forget: true })).removed
     // Even without a record, because a running fetch may be about to write one.
     const names = await forget(item)
-    for (const { id } of await forAddress(kinds, item).findRecorded(item.version)) names.push(...(await forget(id)))
+    for (const { id } of await dispatchByItemKind(kinds, item).findRecorded(item.version))
+      names.push(...(await forget(id)))
     return names
   }
 
   /** Deletes archives whose records are gone. Waits until the inventory is complete. */
-  async deleteArchives(digests: readonly Sha256[]): Promise<Removal> {
+  async deleteArchives(digests: readonly Sha256[]): Promise<UnpublishRemoval> {
     const { inventory, holds, blobs, deleteQuarantined, shutdown } = this.#parts
-    const result: Removal = { removed: [], remaining: [] }
+    const result: UnpublishRemoval = { removed: [], remaining: [] }
     await inventory.whenComplete(shutdown)
     for (const digest of digests) {
       await holds.deleteIfUnused(digest, { despiteReaders: true })
@@ -74,8 +77,8 @@ export class CachedCopies {
   /** Replaces the cached version list, and with it the cached responses. */
   async refreshList(item: ItemVersion): Promise<void> {
     // It fails if this was the last version. Whatever the reason, the old list expires within seconds.
-    await forAddress(this.#parts.kinds, item)
-      .fetchList(ownCall())
+    await dispatchByItemKind(this.#parts.kinds, item)
+      .fetchList(createInternalContext())
       .catch(() => undefined)
   }
 }

@@ -1,22 +1,22 @@
 import type { CleanupRequest, CleanupResult, PurgeResult } from '../../../admin-api/changes.ts'
-import { withPauses } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import type { ItemScope } from '../../../terraform/protocol/item-address.ts'
-import { findProgramNamed } from '../../../terraform/protocol/programs.ts'
+import { findProgramByName } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { importName, versionOf } from '../../cache/inventory/import-times.ts'
+import { stripPlatformFromName, toImportUsageKey } from '../../cache/inventory/import-times.ts'
 import { parseItemName } from '../../cache/item-name.ts'
-import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
-import type { Activity } from '../activity/activity.ts'
-import { findNamePrefix } from '../name-prefix.ts'
+import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
+import type { ActivityRecorder } from '../activity/activity.ts'
+import { resolveNamePrefix } from '../name-prefix.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import { hasPrefix } from '../transfer/export-selection.ts'
+import { matchesNamePrefix } from '../transfer/export-selection.ts'
 
 /** A package, a module version or a repository. Items with the same digest share their bytes. */
-export interface StoredItem {
+export interface CleanupCandidate {
   readonly name: string
   readonly size: number
   readonly cachedAt: number
@@ -25,13 +25,13 @@ export interface StoredItem {
 
 type PurgeItem = (scope: ItemScope) => Promise<PurgeResult>
 
-export interface CleanupParts {
+export interface UnpinnedItemCleanupParts {
   /** Everything that is cached; in a fleet, also in the bucket. Afterward, `pins` and `lastUseOf` are up to date. */
-  readonly listStored: (signal: AbortSignal) => Promise<readonly StoredItem[]>
+  readonly listStored: (signal: AbortSignal) => Promise<readonly CleanupCandidate[]>
   /** Takes a name as `UsageTracker` has it. Returns zero if the item was never used. */
   readonly lastUseOf: (name: string) => number
-  readonly activity: Pick<Activity, 'read'>
-  readonly pins: Pick<PinnedSets, 'isPinned' | 'list' | 'unreadable'>
+  readonly activity: Pick<ActivityRecorder, 'read'>
+  readonly pins: Pick<PinSetStore, 'isPinned' | 'list' | 'unreadable'>
   /** Runs many purges, which may share their last steps. */
   readonly inBatch: (work: (purge: PurgeItem) => Promise<void>) => Promise<void>
   readonly repositories: Pick<RepositoryOperations, 'purge'>
@@ -44,10 +44,10 @@ export interface CleanupParts {
 }
 
 /** Purges the items that are in no pin set. As with a normal purge, checksums and in-house files stay. */
-export class Cleanup {
-  readonly #parts: CleanupParts
+export class UnpinnedItemCleanup {
+  readonly #parts: UnpinnedItemCleanupParts
 
-  constructor(parts: CleanupParts) {
+  constructor(parts: UnpinnedItemCleanupParts) {
     this.#parts = parts
   }
 
@@ -65,7 +65,7 @@ export class Cleanup {
     this.#assertSafeToRun(request, stored)
     const named = selectNamed(request, stored)
     const { lastActive, hasUses } = await this.#readActivity(stored)
-    const isOld = (item: StoredItem) => lastActive(item) < usedBefore
+    const isOld = (item: CleanupCandidate) => lastActive(item) < usedBefore
     const chosen = named.filter((item) => !pins.isPinned(item.name) && isOld(item))
     const removed = dryRun ? chosen : await this.#remove(chosen, isOld, signal, onRemoved)
     const warnings = pins.list().flatMap(({ name, incomplete }) => {
@@ -75,7 +75,7 @@ export class Cleanup {
       warnings.push(
         "the mirror has no record of any client's request, so only the times of imports and downloads count",
       )
-    const describe = (item: StoredItem) => {
+    const describe = (item: CleanupCandidate) => {
       return { item: item.name, size: item.size, unusedSince: new Date(lastActive(item)).toISOString() }
     }
     return {
@@ -97,7 +97,7 @@ export class Cleanup {
   }
 
   /** Exports carry no pins, so on a new sealed mirror everything is unpinned. */
-  #assertSafeToRun({ prefix, unusedFor }: CleanupRequest, stored: readonly StoredItem[]): void {
+  #assertSafeToRun({ prefix, unusedFor }: CleanupRequest, stored: readonly CleanupCandidate[]): void {
     const { pins } = this.#parts
     const [unreadable] = pins.unreadable
     if (unreadable !== undefined)
@@ -109,35 +109,35 @@ export class Cleanup {
   }
 
   /** The platforms of a version age together: a client with a cache of its own requests only the version's metadata. */
-  async #readActivity(stored: readonly StoredItem[]) {
+  async #readActivity(stored: readonly CleanupCandidate[]) {
     const { activity, lastUseOf } = this.#parts
     const requestedAt = new Map<string, number>()
     for (const { item, lastAt } of (await activity.read()).fetches) {
       const name = item.replace(/^\S+/, fullAddress)
       requestedAt.set(name, Math.max(lastAt, requestedAt.get(name) ?? 0))
     }
-    const versions = Map.groupBy(stored, ({ name }) => versionOf(name))
+    const versions = Map.groupBy(stored, ({ name }) => stripPlatformFromName(name))
     return {
       hasUses: requestedAt.size > 0 || stored.some(({ name }) => lastUseOf(name) > 0),
-      lastActive({ name }: StoredItem): number {
-        const version = versionOf(name)
+      lastActive({ name }: CleanupCandidate): number {
+        const version = stripPlatformFromName(name)
         const times = (versions.get(version) ?? []).flatMap((each) => [each.cachedAt, lastUseOf(each.name)])
-        return Math.max(...times, lastUseOf(importName(version)), requestedAt.get(version) ?? 0)
+        return Math.max(...times, lastUseOf(toImportUsageKey(version)), requestedAt.get(version) ?? 0)
       },
     }
   }
 
   /** Skips an item that was pinned or used after it was chosen. */
   async #remove(
-    chosen: readonly StoredItem[],
-    isOld: (item: StoredItem) => boolean,
+    chosen: readonly CleanupCandidate[],
+    isOld: (item: CleanupCandidate) => boolean,
     signal: AbortSignal,
     onRemoved: (name: string) => void,
   ) {
     const { inBatch, repositories, log } = this.#parts
-    const removed: StoredItem[] = []
+    const removed: CleanupCandidate[] = []
     await inBatch(async (purge) => {
-      for await (const item of withPauses(chosen)) {
+      for await (const item of withEventLoopYields(chosen)) {
         if (signal.aborted) return
         this.#assertNoImport()
         if (!isOld(item)) continue
@@ -156,19 +156,19 @@ export class Cleanup {
   }
 }
 
-function selectNamed({ prefix, only }: CleanupRequest, stored: readonly StoredItem[]): StoredItem[] {
+function selectNamed({ prefix, only }: CleanupRequest, stored: readonly CleanupCandidate[]): CleanupCandidate[] {
   const names = stored.map(({ name }) => name)
-  const found = prefix === '' ? { prefix } : findNamePrefix(prefix, names)
+  const found = prefix === '' ? { prefix } : resolveNamePrefix(prefix, names)
   if ('problem' in found) {
     const { problem, isAmbiguous } = found
     throw isAmbiguous ? invalid(problem) : new MirrorError('ITEM_NOT_FOUND', problem, { item: redactInput(prefix) })
   }
   const allowed = new Set(only ?? names)
-  return stored.filter(({ name }) => allowed.has(name) && hasPrefix(name, found.prefix))
+  return stored.filter(({ name }) => allowed.has(name) && matchesNamePrefix(name, found.prefix))
 }
 
 /** An archive counts once, and only if no remaining item needs it. */
-function measureFreed(removed: readonly StoredItem[], stored: readonly StoredItem[]): number {
+function measureFreed(removed: readonly CleanupCandidate[], stored: readonly CleanupCandidate[]): number {
   const gone = new Set(removed)
   const sizes = new Map(removed.map(({ name, digest = name, size }) => [digest, size]))
   for (const item of stored) if (!gone.has(item)) sizes.delete(item.digest ?? item.name)
@@ -177,11 +177,11 @@ function measureFreed(removed: readonly StoredItem[], stored: readonly StoredIte
 
 /** The history has a program under its short name. */
 function fullAddress(address: string): string {
-  const program = findProgramNamed(address)
+  const program = findProgramByName(address)
   return program === undefined ? address : formatProviderAddress(program.address)
 }
 
-function parseAge(text: string, { parseTime }: CleanupParts): number {
+function parseAge(text: string, { parseTime }: UnpinnedItemCleanupParts): number {
   const ms = parseTime(text)
   if (ms) return ms
   throw invalid(

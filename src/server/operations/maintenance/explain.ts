@@ -1,28 +1,28 @@
-import type { Explanation, Fact } from '../../../admin-api/explain.ts'
+import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   assertItemVersion,
-  forAddress,
+  dispatchByItemKind,
   formatItemAddress,
   type ItemAddress,
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { Sources } from '../../mirror/upstreams.ts'
-import type { View } from '../../mirror/view.ts'
-import type { Kinds } from '../kinds/kind.ts'
-import { type ExplainedList, explainList } from './explain-list.ts'
-import { summarizeAddress, summarizeVersion } from './explanation-summary.ts'
-import { nameVersions } from './fact.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
+import { explainVersionList, type VersionListExplanation } from './explain-list.ts'
+import { summarizeAddressFindings, summarizeVersionFindings } from './explanation-summary.ts'
+import { formatNewestVersions } from './fact.ts'
 
 /**
  * A sealed origin's version list is never used. The text names only this origin, because in-house origins are not
  * sealed.
  */
-const SEALED: ExplainedList = {
+const SEALED: VersionListExplanation = {
   listing: 'unknown',
   isStale: false,
   facts: [
@@ -36,10 +36,10 @@ const SEALED: ExplainedList = {
 
 type OriginSettings = Partial<Record<'filesystem' | 'keys' | 'networkMirror', string | undefined>>
 
-export interface ExplainParts {
+export interface ItemExplainerParts {
   readonly settingsOf?: (hostname: Hostname) => OriginSettings | undefined
-  readonly kinds: Kinds
-  readonly sources: Sources
+  readonly kinds: OperationsByKind
+  readonly sources: UpstreamAvailability
   readonly defaultHost: Hostname
   readonly now: () => number
   /** How long a list is used without querying the origin. Milliseconds. */
@@ -47,10 +47,10 @@ export interface ExplainParts {
 }
 
 /** Explains whether and why clients can use an item, without querying any origin. */
-export class Explain {
-  readonly #parts: ExplainParts
+export class ItemExplainer {
+  readonly #parts: ItemExplainerParts
 
-  constructor(parts: ExplainParts) {
+  constructor(parts: ItemExplainerParts) {
     this.#parts = parts
   }
 
@@ -58,13 +58,13 @@ export class Explain {
    * Explains a provider or module, or one version of it. The host of the address is optional.
    * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `STORAGE_FAILED`
    */
-  async explain(view: View, addressText: string, versionText?: string): Promise<Explanation> {
+  async explain(view: CallerView, addressText: string, versionText?: string): Promise<ExplainResult> {
     const item = parseItemAddress(addressText, this.#parts.defaultHost)
     const version = versionText === undefined ? undefined : assertItemVersion(item.kind, versionText)
     const address = formatItemAddress(item)
     const subject = { address, version: version ?? null }
     const { hostname } = item.address
-    const isProgram = findProgram(address) !== undefined
+    const isProgram = findProgramByAddress(address) !== undefined
     if (isProgram ? !view.servesPrograms?.() : !view.allowsOrigin(hostname)) {
       const remedy = isProgram ? '`programs: {}` to the configuration' : 'the host to `origins`'
       const text = `${address} is hidden: this mirror does not serve ${hostname}; its operator can add ${remedy}.`
@@ -74,39 +74,46 @@ export class Explain {
         findings: [{ about: 'policy', verdict: 'hidden', text, code: 'ORIGIN_NOT_ALLOWED' }],
       }
     }
-    const policy: Fact = { about: 'policy', verdict: 'ok', text: `This mirror serves the origin ${hostname}.` }
+    const policy: ExplainFinding = {
+      about: 'policy',
+      verdict: 'ok',
+      text: `This mirror serves the origin ${hostname}.`,
+    }
     const name = version === undefined ? address : `${address} ${version}`
     const { summary, facts } = await this.#explainServed(item, version)
     const text = describeOriginSource(this.#parts.settingsOf?.(hostname))
-    const source: Fact[] = text === undefined ? [] : [{ about: 'origin', verdict: 'ok', text }]
+    const source: ExplainFinding[] = text === undefined ? [] : [{ about: 'origin', verdict: 'ok', text }]
     return { ...subject, summary: `${name} ${summary}.`, findings: [policy, ...source, ...facts] }
   }
 
-  async #explainServed(item: ItemAddress, version: Version | undefined): Promise<{ summary: string; facts: Fact[] }> {
+  async #explainServed(
+    item: ItemAddress,
+    version: Version | undefined,
+  ): Promise<{ summary: string; facts: ExplainFinding[] }> {
     const { kinds, sources, now, freshForMs } = this.#parts
-    const operations = forAddress(kinds, item)
+    const operations = dispatchByItemKind(kinds, item)
     const isSealed = sources.isSealed(item.address.hostname)
     const list = isSealed
       ? SEALED
-      : explainList(await operations.peekList(), version, { now: now(), freshForMs: freshForMs() })
+      : explainVersionList(await operations.peekList(), version, { now: now(), freshForMs: freshForMs() })
     const general = (await operations.explainAddress?.()) ?? []
     if (version === undefined) {
       const cached = await operations.cachedVersions()
-      const summary = summarizeAddress(list, cached.length, isSealed)
+      const summary = summarizeAddressFindings(list, cached.length, isSealed)
       return { summary, facts: [...list.facts, ...general, explainVersions(cached)] }
     }
     const explained = await operations.explainVersion(version)
     const isWithheld = list.listing !== 'listed' && sources.parentOf?.(item.address.hostname)
     const summary = isWithheld
       ? 'is not served until the parent lists it'
-      : summarizeVersion({ list, ...explained }, isSealed)
+      : summarizeVersionFindings({ list, ...explained }, isSealed)
     return { summary, facts: [...list.facts, ...explained.facts, ...general] }
   }
 }
 
-function explainVersions(cached: readonly Version[]): Fact {
+function explainVersions(cached: readonly Version[]): ExplainFinding {
   if (cached.length === 0) return { about: 'archive', verdict: 'missing', text: 'No version is cached.' }
-  return { about: 'archive', verdict: 'ok', text: `Cached: ${nameVersions(cached)}.` }
+  return { about: 'archive', verdict: 'ok', text: `Cached: ${formatNewestVersions(cached)}.` }
 }
 
 /** Where the content of an origin comes from. Undefined for a registry. */

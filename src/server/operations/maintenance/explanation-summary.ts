@@ -1,21 +1,21 @@
-import type { Fact } from '../../../admin-api/explain.ts'
+import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
-import type { ExplainedList } from './explain-list.ts'
-import { describeRepair } from './fact.ts'
+import type { VersionListExplanation } from './explain-list.ts'
+import { describeFileRepair } from './fact.ts'
 
 /** What the summary of one version is made from. */
-export interface ExplainedVersion {
-  readonly list: ExplainedList
+export interface VersionExplanation {
+  readonly list: VersionListExplanation
   /** How many of its archives are cached. */
   readonly cached: number
   /** How many platforms have verified metadata. For a module, 1 if it is cached. */
   readonly known: number
-  readonly facts: readonly Fact[]
+  readonly facts: readonly ExplainFinding[]
 }
 
 /** Summarizes a provider or module with `cached` cached versions. Continues a sentence that starts with its name. */
-export function summarizeAddress(
-  { listing, isStale, facts }: ExplainedList,
+export function summarizeAddressFindings(
+  { listing, isStale, facts }: VersionListExplanation,
   cached: number,
   isSealed: boolean,
 ): string {
@@ -32,11 +32,14 @@ export function summarizeAddress(
 }
 
 /** Summarizes one version, the most serious problem first. Continues a sentence that begins with its name. */
-export function summarizeVersion({ list, cached, known, facts }: ExplainedVersion, isSealed: boolean): string {
-  const isRejected = ({ verdict }: Fact): boolean => verdict === 'refused'
+export function summarizeVersionFindings(
+  { list, cached, known, facts }: VersionExplanation,
+  isSealed: boolean,
+): string {
+  const isRejected = ({ verdict }: ExplainFinding): boolean => verdict === 'refused'
   const rejected = facts.find(isRejected)
   if (facts.some(({ verdict }) => verdict === 'damaged')) {
-    return `is recorded, but one of its files is missing or damaged; ${describeRepair(isSealed)}`
+    return `is recorded, but one of its files is missing or damaged; ${describeFileRepair(isSealed)}`
   }
   if (isSealed) {
     return cached === 0
@@ -59,7 +62,7 @@ export function summarizeVersion({ list, cached, known, facts }: ExplainedVersio
   return summarizeAvailable({ list, cached, known, facts })
 }
 
-function summarizeAvailable({ list, cached, known, facts }: ExplainedVersion): string {
+function summarizeAvailable({ list, cached, known, facts }: VersionExplanation): string {
   const outage = findOutage([...list.facts, ...facts], cached)
   if (outage !== undefined) {
     return cached === 0
@@ -74,7 +77,7 @@ function summarizeAvailable({ list, cached, known, facts }: ExplainedVersion): s
 }
 
 /** If nothing is cached, clients depend on the origin, so a failed download counts as an outage too. */
-function findOutage(facts: readonly Fact[], cached: number): Fact | undefined {
+function findOutage(facts: readonly ExplainFinding[], cached: number): ExplainFinding | undefined {
   return facts.find(
     ({ about, part, verdict, code }) =>
       (about === 'origin' || (cached === 0 && part?.kind === 'archive')) &&

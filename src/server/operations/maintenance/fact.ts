@@ -1,15 +1,15 @@
-import type { Fact } from '../../../admin-api/explain.ts'
+import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import type { MirrorError } from '../../../base/errors.ts'
 
-type Topic = Pick<Fact, 'about' | 'part'>
+type Topic = Pick<ExplainFinding, 'about' | 'part'>
 
 /** The topic of a finding about one of several parts, such as the archive for `linux_amd64`. */
-export function aboutPart(kind: 'platform' | 'archive' | 'tag', name: string): Topic {
+export function createFindingTopic(kind: 'platform' | 'archive' | 'tag', name: string): Topic {
   return { about: `${kind} ${name}`, part: { kind, name } }
 }
 
 /** `at` is in milliseconds since 1970. */
-export function factOf(topic: Topic, error: MirrorError, at?: number): Fact {
+export function errorToFinding(topic: Topic, error: MirrorError, at?: number): ExplainFinding {
   const { upstreamUrl } = error.fields as { upstreamUrl?: unknown }
   return {
     ...topic,
@@ -22,7 +22,7 @@ export function factOf(topic: Topic, error: MirrorError, at?: number): Fact {
 }
 
 /** An outage hides nothing: it only makes the response stale. */
-function verdictOf(error: MirrorError): Fact['verdict'] {
+function verdictOf(error: MirrorError): ExplainFinding['verdict'] {
   if (error.code.endsWith('_NOT_FOUND') || error.is('NO_PROVIDER_SERVICE', 'NO_MODULE_SERVICE', 'NOT_CACHED')) {
     return 'missing'
   }
@@ -33,7 +33,7 @@ function verdictOf(error: MirrorError): Fact['verdict'] {
 }
 
 /** Such as `3 minutes ago`. A time in the future counts as now. */
-export function ago(at: number, now: number): string {
+export function describeTimeAgo(at: number, now: number): string {
   const seconds = Math.max(0, Math.round((now - at) / 1_000))
   if (seconds === 1) return '1 second ago'
   if (seconds < 120) return `${seconds} seconds ago`
@@ -43,7 +43,7 @@ export function ago(at: number, now: number): string {
 }
 
 /** Reports that an archive is not cached, and what happens when a client requests it. */
-export function notCachedFact(topic: Topic, isSealed: boolean): Fact {
+export function createNotCachedFinding(topic: Topic, isSealed: boolean): ExplainFinding {
   const then = isSealed
     ? 'clients cannot install it. Import it, or warm it while online'
     : 'the mirror fetches it when the first client requests it'
@@ -51,7 +51,7 @@ export function notCachedFact(topic: Topic, isSealed: boolean): Fact {
 }
 
 /** Says how a damaged or lost file is replaced. */
-export function describeRepair(isSealed: boolean): string {
+export function describeFileRepair(isSealed: boolean): string {
   return isSealed
     ? 'import it again, because a sealed mirror fetches nothing'
     : 'it is fetched again on the next request'
@@ -60,7 +60,7 @@ export function describeRepair(isSealed: boolean): string {
 const MAX_NAMED_VERSIONS = 10
 
 /** Lists the newest versions, and counts the rest. `versions` must be in ascending order. */
-export function nameVersions(versions: readonly string[]): string {
+export function formatNewestVersions(versions: readonly string[]): string {
   const older = versions.length - MAX_NAMED_VERSIONS
   return `${versions.slice(-MAX_NAMED_VERSIONS).join(', ')}${older > 0 ? ` and ${older} older` : ''}`
 }

@@ -6,7 +6,7 @@ const MIN_WAIT_MS = 5
 const MAX_CREDIT_MS = 100
 
 /** Limits the rate at which bytes are hashed, for all callers together. */
-export class HashingPace {
+export class HashingRateLimiter {
   readonly #bytesPerSecond: number
   readonly #signal: AbortSignal
   /** The time at which the work so far should have ended. */

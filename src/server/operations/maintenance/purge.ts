@@ -1,19 +1,19 @@
 import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { forAddress, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
-import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
-import type { Kinds } from '../kinds/kind.ts'
+import { dispatchByItemKind, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
+import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
 
-export interface PurgeParts {
-  readonly kinds: Kinds
-  readonly removal: Pick<ItemRemoval, 'removeVersion'>
+export interface CachePurgerParts {
+  readonly kinds: OperationsByKind
+  readonly removal: Pick<ItemRemover, 'removeVersion'>
 }
 
 /** Removes cached items at an operator's request. Pinned items stay. */
-export class Purge {
-  readonly #parts: PurgeParts
+export class CachePurger {
+  readonly #parts: CachePurgerParts
 
-  constructor(parts: PurgeParts) {
+  constructor(parts: CachePurgerParts) {
     this.#parts = parts
   }
 
@@ -28,7 +28,7 @@ export class Purge {
     const { kinds, removal } = this.#parts
     if (forget && scope.platform !== undefined) throw cannotForgetPlatformError()
     const result: PurgeResult = { removed: [], pinned: [], bytes: 0 }
-    const address = forAddress(kinds, scope)
+    const address = dispatchByItemKind(kinds, scope)
     let hasForgotten = false
     for (const version of scope.version === undefined ? await address.recordedVersions() : [scope.version]) {
       const part = await removal.removeVersion({ ...scope, version }, 'purged', { forget })

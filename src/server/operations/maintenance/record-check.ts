@@ -4,7 +4,7 @@ import { parseSha256, type Sha256 } from '../../../terraform/protocol/package-ha
 import type { RecordSchemas } from '../../cache/inventory/item-records.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 
-export interface RecordTrouble {
+export interface UnusableRecord {
   readonly key: RecordKey
   readonly problem: 'unreadable' | 'needless'
   /** The item that the record belongs to, if that item can be fetched again. */
@@ -15,10 +15,10 @@ export interface RecordTrouble {
  * Reads every record, and yields those that are unreadable or derived from an archive that is no longer cached.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function* checkRecords(
+export async function* findUnusableRecords(
   { records, itemRecords }: { records: RecordStore; itemRecords: readonly RecordSchemas[] },
   isCached: (digest: Sha256) => boolean,
-): AsyncIterable<RecordTrouble> {
+): AsyncIterable<UnusableRecord> {
   const isReadable = async (key: RecordKey, schema: z.ZodType) => schema.safeParse(await records.get(key)).success
   for (const kind of itemRecords) {
     for (const [pattern, schema] of Object.entries(kind.schemas)) {

@@ -3,29 +3,29 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   assertItemVersion,
-  forAddress,
+  dispatchByItemKind,
   formatItemAddress,
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
-import { ownCall } from '../../mirror/call.ts'
-import { listedVersions } from '../../mirror/origin-lists.ts'
-import type { Sources } from '../../mirror/upstreams.ts'
-import { assertServed, type View } from '../../mirror/view.ts'
-import type { Kinds } from '../kinds/kind.ts'
+import { createInternalContext } from '../../mirror/call.ts'
+import { getVersionsFromCachedList } from '../../mirror/origin-lists.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
 
-export interface RefreshParts {
-  readonly kinds: Kinds
-  readonly sources: Sources
-  readonly view: View
+export interface OriginRefresherParts {
+  readonly kinds: OperationsByKind
+  readonly sources: UpstreamAvailability
+  readonly view: CallerView
   readonly defaultHost: Hostname
 }
 
 /** Queries origins again, however fresh the cache is. This is the only way to replace republished files. */
-export class Refresh {
-  readonly #parts: RefreshParts
+export class OriginRefresher {
+  readonly #parts: OriginRefresherParts
 
-  constructor(parts: RefreshParts) {
+  constructor(parts: OriginRefresherParts) {
     this.#parts = parts
   }
 
@@ -41,17 +41,17 @@ export class Refresh {
     const { kinds, sources, view, defaultHost } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
     const version = request.version === undefined ? undefined : assertItemVersion(item.kind, request.version)
-    assertServed(view, item)
+    assertItemOriginServed(view, item)
     if (sources.isSealed(item.address.hostname)) throw sealedMirrorError()
     const address = formatItemAddress(item)
-    const operations = forAddress(kinds, item)
-    const fetchList = () => operations.fetchList(ownCall())
+    const operations = dispatchByItemKind(kinds, item)
+    const fetchList = () => operations.fetchList(createInternalContext())
     operations.clearRejections?.(version)
     if (version !== undefined) {
       await fetchList()
       return { address, version, ...(await operations.refresh(version, { accept })) }
     }
-    const known = new Set(listedVersions(await operations.peekList()) ?? (await operations.cachedVersions()))
+    const known = new Set(getVersionsFromCachedList(await operations.peekList()) ?? (await operations.cachedVersions()))
     const added = sortVersions(
       (await fetchList()).versions.map((each) => each.version).filter((each) => !known.has(each)),
     )

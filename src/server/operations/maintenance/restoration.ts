@@ -1,28 +1,28 @@
-import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
-import { forAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
+import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { CachedFile } from '../../cache/inventory/item-records.ts'
-import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
-import type { Sources } from '../../mirror/upstreams.ts'
+import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { Kinds } from '../kinds/kind.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
 
-export interface RestorationParts {
-  readonly kinds: Kinds
-  readonly sources: Sources
+export interface LostFileRestorerParts {
+  readonly kinds: OperationsByKind
+  readonly sources: UpstreamAvailability
   readonly blobs: Pick<BlobStore, 'stat'>
-  readonly removal: Pick<ItemRemoval, 'remove'>
+  readonly removal: Pick<ItemRemover, 'remove'>
 }
 
-export type Restored =
+export type FileRestoreResult =
   | { readonly restored: true }
   /** `isGone`: the origin does not have these bytes any more, so the item was removed. */
   | { readonly restored: false; readonly isGone: boolean; readonly reason: string; readonly code?: string }
 
 /** Fetches lost files from their origins again, and verifies them as always. */
-export class Restoration {
-  readonly #parts: RestorationParts
+export class LostFileRestorer {
+  readonly #parts: LostFileRestorerParts
 
-  constructor(parts: RestorationParts) {
+  constructor(parts: LostFileRestorerParts) {
     this.#parts = parts
   }
 
@@ -31,7 +31,7 @@ export class Restoration {
    * elsewhere. If the origin has removed or changed the file, the item is removed.
    * @throws MirrorError `STORAGE_*`, or the reason of `signal`
    */
-  async restore({ digest, use }: CachedFile, signal: AbortSignal): Promise<Restored> {
+  async restore({ digest, use }: CachedFile, signal: AbortSignal): Promise<FileRestoreResult> {
     const { sources, blobs, removal } = this.#parts
     if (!sources.canFetch(use.id.address.hostname)) {
       return { restored: false, isGone: false, reason: 'this mirror is sealed: import it again' }
@@ -54,11 +54,11 @@ export class Restoration {
    * @throws the same errors as `ArchiveCache.open`, or as fetching a module archive
    */
   async fetch(id: ItemVersion, leaving: AbortSignal): Promise<void> {
-    await forAddress(this.#parts.kinds, id).restore(id, leaving)
+    await dispatchByItemKind(this.#parts.kinds, id).restore(id, leaving)
   }
 }
 
 /** True if the origin responded, but does not have these bytes any more. */
 function isWithdrawn(error: MirrorError): boolean {
-  return isNotFound(error) || error.is('RELEASE_CHANGED', 'CHECKSUM_MISMATCH')
+  return isNotFoundError(error) || error.is('RELEASE_CHANGED', 'CHECKSUM_MISMATCH')
 }

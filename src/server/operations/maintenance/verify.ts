@@ -1,25 +1,30 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import type { CachedFile, FileGroup, ItemRecords, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type {
+  CachedFile,
+  ItemRecordStore,
+  RecordSchemas,
+  VersionFileGroup,
+} from '../../cache/inventory/item-records.ts'
 import type { ScrubObserver } from '../../cache/observer.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { CheckedBlobStore } from '../../store/checked-blob-store.ts'
+import type { VerifyingBlobStore } from '../../store/checked-blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import type { JobResult } from '../jobs/job.ts'
-import type { JobContext, JobKind } from '../jobs/job-kind.ts'
+import type { JobItemResult } from '../jobs/job.ts'
+import type { JobContext, JobHandler } from '../jobs/job-kind.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import { HashingPace } from './hashing-pace.ts'
-import { checkRecords, type RecordTrouble } from './record-check.ts'
-import type { Restoration } from './restoration.ts'
+import { HashingRateLimiter } from './hashing-pace.ts'
+import { findUnusableRecords, type UnusableRecord } from './record-check.ts'
+import type { LostFileRestorer } from './restoration.ts'
 
 /** The extra items of a full verification. Scripts and job journals use these names, so they must not change. */
 const ORPHANS = 'files that no record names'
@@ -32,36 +37,36 @@ const MAX_GROUPS = 50_000
 const CHECKS_PER_BATCH = 100
 const BATCH_PAUSE_MS = 20
 
-export const VerifyRequest = z.object({
+export const VerifyJobRequest = z.object({
   /** Only items whose name begins with this. If empty, everything is verified, including records and orphans. */
   prefix: z.string(),
   repair: z.boolean(),
   /** Bytes per second. Default: the configured rate. */
   rate: z.number().positive().optional(),
 })
-export type VerifyRequest = z.infer<typeof VerifyRequest>
+export type VerifyJobRequest = z.infer<typeof VerifyJobRequest>
 
 /** What a verification repairs in the bucket of a fleet. Both methods throw MirrorError `BUCKET_*`. */
-export interface FleetRepair {
+export interface FleetBucketRepair {
   /** Makes sure that the bucket has a cached item. */
   publish(id: ItemVersion): Promise<void>
   /** Signs all records with the first key if there are several, deletes unneeded archives, and applies the limits. */
   maintain(signal: AbortSignal): Promise<void>
 }
 
-export interface VerifyParts {
+export interface VerifyJobHandlerParts {
   /** One for each kind of item. */
-  readonly itemRecords: readonly (ItemRecords & RecordSchemas)[]
-  readonly inventory: Inventory
+  readonly itemRecords: readonly (ItemRecordStore & RecordSchemas)[]
+  readonly inventory: CacheInventory
   readonly records: RecordStore
   readonly blobs: Pick<BlobStore, 'list'>
-  readonly checked: Pick<CheckedBlobStore, 'recheck'>
-  readonly holds: BlobHolds
-  readonly restorer: Restoration
+  readonly checked: Pick<VerifyingBlobStore, 'recheck'>
+  readonly holds: BlobHoldTracker
+  readonly restorer: LostFileRestorer
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'verify'> | undefined
   /** Undefined without other replicas. */
-  readonly fleet?: FleetRepair | undefined
+  readonly fleet?: FleetBucketRepair | undefined
   /** Bytes per second. */
   readonly rate: Reloadable<number>
   readonly observer?: ScrubObserver
@@ -79,7 +84,7 @@ interface Defect {
 
 interface Run {
   readonly repair: boolean
-  readonly rateLimiter: HashingPace
+  readonly rateLimiter: HashingRateLimiter
   readonly job: JobContext
   /** Intact files. Many versions share keys and checksums, which are hashed once in a run. */
   readonly intact: Set<Sha256>
@@ -91,17 +96,17 @@ interface Run {
  * damaged and missing files are fetched again if possible. A full verification also finds files without a record, and
  * unreadable or unneeded records.
  */
-export class Verify implements JobKind<VerifyRequest> {
+export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
   readonly kind = 'verify'
-  readonly request = VerifyRequest
-  readonly #parts: VerifyParts
+  readonly request = VerifyJobRequest
+  readonly #parts: VerifyJobHandlerParts
 
-  constructor(parts: VerifyParts) {
+  constructor(parts: VerifyJobHandlerParts) {
     this.#parts = parts
   }
 
   /** @throws MirrorError `ITEM_NOT_FOUND` if nothing that is cached has a name with this prefix; `STORAGE_FAILED` */
-  async check({ prefix }: VerifyRequest): Promise<void> {
+  async check({ prefix }: VerifyJobRequest): Promise<void> {
     if (prefix === '' || (await this.#parts.repositories?.all(prefix))?.length) return
     for await (const group of this.#files(prefix)) if ((await group.files()).length > 0) return
     const message = `nothing is cached whose name begins with ${JSON.stringify(redactInput(prefix))}; \`terramirror list\` shows the names`
@@ -109,10 +114,10 @@ export class Verify implements JobKind<VerifyRequest> {
   }
 
   /** @throws MirrorError `STORAGE_FAILED`; the reason of the job's signal */
-  async run({ prefix, repair, rate }: VerifyRequest, job: JobContext): Promise<void> {
+  async run({ prefix, repair, rate }: VerifyJobRequest, job: JobContext): Promise<void> {
     const { inventory, observer, now } = this.#parts
     await inventory.whenReconciled(job.signal)
-    const rateLimiter = new HashingPace(rate ?? this.#parts.rate(), job.signal)
+    const rateLimiter = new HashingRateLimiter(rate ?? this.#parts.rate(), job.signal)
     const run: Run = { repair, rateLimiter, job, intact: new Set(), dangling: 0 }
     const groups = await this.#groups(prefix)
     const sizes = this.#sizes()
@@ -128,12 +133,12 @@ export class Verify implements JobKind<VerifyRequest> {
     observer?.scrubEnded({ at: now(), orphans, dangling: run.dangling })
   }
 
-  async #groups(prefix: string): Promise<Map<string, FileGroup[]>> {
+  async #groups(prefix: string): Promise<Map<string, VersionFileGroup[]>> {
     const all = await Array.fromAsync(this.#files(prefix))
     return Map.groupBy(all, ({ name }) => (all.length > MAX_GROUPS ? name.replace(/ .*/, '') : name))
   }
 
-  async *#files(prefix: string): AsyncIterable<FileGroup> {
+  async *#files(prefix: string): AsyncIterable<VersionFileGroup> {
     for (const records of this.#parts.itemRecords) yield* records.files(prefix)
   }
 
@@ -147,7 +152,7 @@ export class Verify implements JobKind<VerifyRequest> {
     return sizes
   }
 
-  async #verifyVersions(item: string, versions: readonly FileGroup[], run: Run): Promise<void> {
+  async #verifyVersions(item: string, versions: readonly VersionFileGroup[], run: Run): Promise<void> {
     const defects: Defect[] = []
     let bytes = 0
     for (const group of versions) {
@@ -170,7 +175,7 @@ export class Verify implements JobKind<VerifyRequest> {
     const { fleet } = this.#parts
     if (fleet === undefined || use.kind !== 'item' || !isRequired) return []
     try {
-      await untilAborted(fleet.publish(use.id), job.signal)
+      await awaitUnlessAborted(fleet.publish(use.id), job.signal)
       return []
     } catch (error) {
       if (!isMirrorError(error) || job.signal.aborted) throw error
@@ -181,7 +186,7 @@ export class Verify implements JobKind<VerifyRequest> {
   /** Undefined if the file is intact. */
   async #verifyFile(
     file: CachedFile,
-    group: FileGroup,
+    group: VersionFileGroup,
     run: Run,
     onBytes: (count: number) => void,
   ): Promise<Defect | undefined> {
@@ -238,7 +243,7 @@ export class Verify implements JobKind<VerifyRequest> {
     const defects: Defect[] = []
     const isCached = (digest: Sha256): boolean => inventory.isReferenced(digest) || holds.isHeld(digest)
     let checks = 0
-    for await (const defect of checkRecords(this.#parts, isCached)) {
+    for await (const defect of findUnusableRecords(this.#parts, isCached)) {
       if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
       job.signal.throwIfAborted()
       defects.push(await this.#handleUnusableRecord(defect, repair, job.signal))
@@ -249,7 +254,7 @@ export class Verify implements JobKind<VerifyRequest> {
   }
 
   async #handleUnusableRecord(
-    { key, problem, use }: RecordTrouble,
+    { key, problem, use }: UnusableRecord,
     repair: boolean,
     signal: AbortSignal,
   ): Promise<Defect> {
@@ -295,12 +300,12 @@ export class Verify implements JobKind<VerifyRequest> {
 }
 
 /** False if the file was removed or replaced in the meantime. */
-async function isStillReferenced({ digest }: CachedFile, group: FileGroup): Promise<boolean> {
+async function isStillReferenced({ digest }: CachedFile, group: VersionFileGroup): Promise<boolean> {
   return (await group.files()).some((file) => file.digest === digest && file.isRequired)
 }
 
 /** One sentence for all problems. Those that could not be repaired come first. */
-function toItemResult(defects: readonly Defect[]): JobResult {
+function toItemResult(defects: readonly Defect[]): JobItemResult {
   const [first, ...more] = defects.toSorted((a, b) => Number(a.isRepaired) - Number(b.isRepaired))
   if (first === undefined) return { outcome: 'done' }
   const reason = more.length === 0 ? first.text : `${first.text} (and ${more.length} more)`

@@ -1,30 +1,30 @@
 import type { Log } from '../../../base/log.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
-import type { Usage } from '../../cache/inventory/usage.ts'
+import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
+import type { UsageTracker } from '../../cache/inventory/usage.ts'
 import { parseItemName } from '../../cache/item-name.ts'
-import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
-import type { PrefetchedItems } from './prefetched-items.ts'
-import { supersedes } from './watch-list.ts'
+import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
+import type { PrefetchTracker } from './prefetched-items.ts'
+import { isNewerInSameSeries } from './watch-list.ts'
 
-export interface PrefetchShareParts {
+export interface PrefetchQuotaParts {
   /** May be infinite. */
   readonly maxBytes: number
   readonly usedWithinMs: number
-  readonly prefetched: PrefetchedItems
-  readonly usage: Usage
-  readonly removal: ItemRemoval
-  readonly pins: PinnedSets
+  readonly prefetched: PrefetchTracker
+  readonly usage: UsageTracker
+  readonly removal: ItemRemover
+  readonly pins: PinSetStore
   readonly now: () => number
   readonly log: Log
 }
 
 /** The space that unused prefetched items may take. Its methods throw MirrorError `STORAGE_*`. */
-export class PrefetchShare {
-  readonly #parts: PrefetchShareParts
+export class PrefetchQuota {
+  readonly #parts: PrefetchQuotaParts
 
-  constructor(parts: PrefetchShareParts) {
+  constructor(parts: PrefetchQuotaParts) {
     this.#parts = parts
   }
 
@@ -40,7 +40,7 @@ export class PrefetchShare {
   async makeRoom(id: ItemVersion, bytes: number, wanted: { has(name: string): boolean }): Promise<boolean> {
     const { prefetched, pins, usedWithinMs, now } = this.#parts
     const isSuperseded = ({ name }: CachedItem): boolean =>
-      !wanted.has(name) && supersedes(id, parseItemName(name) ?? id)
+      !wanted.has(name) && isNewerInSameSeries(id, parseItemName(name) ?? id)
     const outdated = prefetched
       .unused()
       .filter((item) => !pins.isPinned(item.name) && (item.cachedAt < now() - usedWithinMs || isSuperseded(item)))

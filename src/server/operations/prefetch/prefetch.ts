@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
-import { withPauses } from '../../../base/concurrency/pause.ts'
-import { isNotFound } from '../../../base/errors.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
+import { isNotFoundError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import {
   formatItemAddress,
@@ -10,13 +10,19 @@ import {
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import type { Usage } from '../../cache/inventory/usage.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { UsageTracker } from '../../cache/inventory/usage.ts'
 import type { CacheOutcome } from '../../mirror/call.ts'
-import type { ClientWork } from '../../mirror/client-work.ts'
-import type { PrefetchShare } from './prefetch-share.ts'
-import type { PrefetchedItems } from './prefetched-items.ts'
-import { type ListedVersion, likelyUpgrades, type UsedItem, type Watched, watchList } from './watch-list.ts'
+import type { ClientFetchTracker } from '../../mirror/client-work.ts'
+import type { PrefetchQuota } from './prefetch-share.ts'
+import type { PrefetchTracker } from './prefetched-items.ts'
+import {
+  buildPrefetchWatchList,
+  findLikelyUpgrades,
+  type PrefetchCandidate,
+  type PrefetchWatchEntry,
+  type VersionInUse,
+} from './watch-list.ts'
 
 /** Startup is busy enough without prefetching. */
 const STARTUP_DELAY_MS = 60_000
@@ -24,39 +30,41 @@ const STARTUP_DELAY_MS = 60_000
 const MAX_YIELD_MS = 60_000
 
 /** Only `miss` means that the prefetch itself downloaded the item. `bytes` is a lower bound of the archive's size. */
-export type Fetched = { readonly outcome: CacheOutcome } | { readonly outcome: 'too large'; readonly bytes: number }
+export type PrefetchResult =
+  | { readonly outcome: CacheOutcome }
+  | { readonly outcome: 'too large'; readonly bytes: number }
 
 /** The origins, as far as policies allow them. All methods throw what a client would get. */
 export interface PrefetchSource {
   /** The allowed versions that the origin lists now. */
-  versions(item: ItemAddress): Promise<readonly ListedVersion[]>
+  versions(item: ItemAddress): Promise<readonly PrefetchCandidate[]>
   /** Verifies the release of an item. False if a policy forbids it after all, or if the fleet has purged it. */
   approve(id: ItemVersion): Promise<boolean>
   /** Verifies and caches an item. Aborts a package over `maxBytes`. A module's size is known only afterward. */
-  fetch(id: ItemVersion, maxBytes: number): Promise<Fetched>
+  fetch(id: ItemVersion, maxBytes: number): Promise<PrefetchResult>
 }
 
-export interface PrefetchParts {
+export interface PrefetcherParts {
   readonly usedWithinMs: number
   readonly everyMs: number
-  readonly quota: PrefetchShare
+  readonly quota: PrefetchQuota
   readonly source: PrefetchSource
-  readonly prefetched: PrefetchedItems
-  readonly inventory: Inventory
-  readonly usage: Usage
-  readonly clientWork: ClientWork
+  readonly prefetched: PrefetchTracker
+  readonly inventory: CacheInventory
+  readonly usage: UsageTracker
+  readonly clientWork: ClientFetchTracker
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
 }
 
 /** Fetches new versions of items in use before clients request them, one at a time. Client fetches go first. */
-export class Prefetch {
-  readonly #parts: PrefetchParts
+export class Prefetcher {
+  readonly #parts: PrefetcherParts
   /** The bytes of archives that turned out larger than expected. */
   readonly #sizes = new LRUCache<string, number>({ max: 1_000 })
 
-  constructor(parts: PrefetchParts) {
+  constructor(parts: PrefetcherParts) {
     this.#parts = parts
   }
 
@@ -79,18 +87,18 @@ export class Prefetch {
     const hitsOf = ({ name }: CachedItem): number => usage.of(name).hits
     const used = inventory.all().filter((item) => hitsOf(item) > 0 && (usage.of(item.name).lastUsedAt ?? 0) >= since)
     // If the space does not suffice for all, the most used come first.
-    const watched = await watchList(used.sort((a, b) => hitsOf(b) - hitsOf(a)))
+    const watched = await buildPrefetchWatchList(used.sort((a, b) => hitsOf(b) - hitsOf(a)))
     for (const each of watched) await this.#step({ item: formatItemAddress(each.item) }, () => this.#check(each))
     await prefetched.save()
     log.debug({ watched: watched.length }, 'checked for versions to prefetch')
   }
 
-  async #check({ item, used }: Watched): Promise<void> {
+  async #check({ item, used }: PrefetchWatchEntry): Promise<void> {
     const { source, inventory, prefetched } = this.#parts
     const listed = await source.versions(item)
-    const wanted = new Map<string, { id: ItemVersion; from: UsedItem }>()
-    for await (const from of withPauses(used))
-      for (const id of likelyUpgrades(from.id, listed)) wanted.set(formatItemName(id), { id, from })
+    const wanted = new Map<string, { id: ItemVersion; from: VersionInUse }>()
+    for await (const from of withEventLoopYields(used))
+      for (const id of findLikelyUpgrades(from.id, listed)) wanted.set(formatItemName(id), { id, from })
     for (const [name, { id, from }] of wanted) {
       // An operator may purge the version in use while this check waits.
       const isMissing = (): boolean =>
@@ -135,7 +143,7 @@ export class Prefetch {
     } catch (error) {
       if (shutdown.aborted) return
       // Not every list says that a new release has dropped a platform.
-      const level = isNotFound(error) ? 'debug' : 'warn'
+      const level = isNotFoundError(error) ? 'debug' : 'warn'
       log[level]({ ...about, err: error }, 'could not prefetch; trying again at the next check')
     }
   }

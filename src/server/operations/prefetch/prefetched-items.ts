@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import type { PrefetchFigures } from '../../../admin-api/stock.ts'
+import type { PrefetchStatistics } from '../../../admin-api/stock.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import type { Usage } from '../../cache/inventory/usage.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { UsageTracker } from '../../cache/inventory/usage.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 
 const RECORD = ['prefetch']
@@ -17,17 +17,17 @@ const Stored = z.object({
   running: z.string().optional(),
 })
 
-export interface PrefetchedItemsParts {
+export interface PrefetchTrackerParts {
   /** The state of this instance. */
   readonly records: RecordStore
-  readonly inventory: Pick<Inventory, 'get'>
-  readonly usage: Pick<Usage, 'of' | 'forgetListeners'>
+  readonly inventory: Pick<CacheInventory, 'get'>
+  readonly usage: Pick<UsageTracker, 'of' | 'forgetListeners'>
   readonly now: () => number
 }
 
 /** Records what was prefetched and removed, and detects when clients use a prefetched item. */
-export class PrefetchedItems {
-  readonly #parts: PrefetchedItemsParts
+export class PrefetchTracker {
+  readonly #parts: PrefetchTrackerParts
   /** Each item's `cachedAt`, oldest first. It distinguishes a prefetched copy from one refetched after an eviction. */
   readonly #unused: Map<string, number>
   /** When items were purged or evicted, prefetched or not, the oldest first. */
@@ -40,7 +40,7 @@ export class PrefetchedItems {
   #lastSave: Promise<unknown> = Promise.resolve()
   #nextSave: Promise<void> | undefined
 
-  private constructor(parts: PrefetchedItemsParts, stored: z.infer<typeof Stored> | undefined) {
+  private constructor(parts: PrefetchTrackerParts, stored: z.infer<typeof Stored> | undefined) {
     this.#parts = parts
     this.#unused = new Map(stored?.unused)
     this.#removed = new Map(stored?.removed)
@@ -51,8 +51,8 @@ export class PrefetchedItems {
   }
 
   /** Starts from zero if the record is missing or damaged. @throws MirrorError `STORAGE_FAILED` */
-  static async load(parts: PrefetchedItemsParts): Promise<PrefetchedItems> {
-    return new PrefetchedItems(parts, Stored.safeParse(await parts.records.get(RECORD)).data)
+  static async load(parts: PrefetchTrackerParts): Promise<PrefetchTracker> {
+    return new PrefetchTracker(parts, Stored.safeParse(await parts.records.get(RECORD)).data)
   }
 
   /** True if an item must not be prefetched, because it was prefetched, purged or evicted before. */
@@ -107,7 +107,7 @@ export class PrefetchedItems {
     return [...this.#unused.keys()].flatMap((name) => this.#findCopy(name) ?? [])
   }
 
-  statistics(): PrefetchFigures {
+  statistics(): PrefetchStatistics {
     const unusedBytes = this.unused().reduce((sum, { size }) => sum + size, 0)
     return { fetched: this.#fetched, used: this.#used, unusedBytes }
   }

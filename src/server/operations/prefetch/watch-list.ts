@@ -14,21 +14,21 @@ import { parseItemName } from '../../cache/item-name.ts'
 const ITEMS_PER_BATCH = 500
 
 /** A package or module version that clients have downloaded. */
-export interface UsedItem {
+export interface VersionInUse {
   readonly id: ItemVersion
   /** In bytes. */
   readonly size: number
 }
 
 /** A provider or module in use. */
-export interface Watched {
+export interface PrefetchWatchEntry {
   readonly item: ItemAddress
   /** The newest used version of each series. */
-  readonly used: readonly UsedItem[]
+  readonly used: readonly VersionInUse[]
 }
 
 /** A version that an origin lists and a policy allows. */
-export interface ListedVersion {
+export interface PrefetchCandidate {
   readonly version: Version
   /** Empty for modules, and if the origin does not say. */
   readonly platforms: readonly Platform[]
@@ -37,17 +37,17 @@ export interface ListedVersion {
 }
 
 /** Groups used items by their provider or module, and keeps their order. */
-export async function watchList(items: readonly CachedItem[]): Promise<Watched[]> {
-  const watched = new Map<string, { item: ItemAddress; newest: Map<string, UsedItem> }>()
+export async function buildPrefetchWatchList(items: readonly CachedItem[]): Promise<PrefetchWatchEntry[]> {
+  const watched = new Map<string, { item: ItemAddress; newest: Map<string, VersionInUse> }>()
   for (const [index, { name, size }] of items.entries()) {
     if (index % ITEMS_PER_BATCH === 0) await setImmediate()
     const id = parseItemName(name)
     if (id === undefined) continue
     const { version: _, platform: __, ...item } = id
-    const entry = watched.get(formatItemAddress(item)) ?? { item, newest: new Map<string, UsedItem>() }
+    const entry = watched.get(formatItemAddress(item)) ?? { item, newest: new Map<string, VersionInUse>() }
     watched.set(formatItemAddress(item), entry)
     const other = entry.newest.get(seriesOf(id))
-    if (other === undefined || supersedes(id, other.id)) entry.newest.set(seriesOf(id), { id, size })
+    if (other === undefined || isNewerInSameSeries(id, other.id)) entry.newest.set(seriesOf(id), { id, size })
   }
   return Array.from(watched.values(), ({ item, newest }) => ({ item, used: [...newest.values()] }))
 }
@@ -56,7 +56,7 @@ export async function watchList(items: readonly CachedItem[]): Promise<Watched[]
  * Returns the newest release of the same major version, and the newest overall. Versions that can be installed today
  * come before those that wait for their minimum age. Pre-releases are excluded.
  */
-export function likelyUpgrades(used: ItemVersion, listed: readonly ListedVersion[]): ItemVersion[] {
+export function findLikelyUpgrades(used: ItemVersion, listed: readonly PrefetchCandidate[]): ItemVersion[] {
   const newer = listed.filter(
     (each) =>
       !isPrerelease(each.version) && compareVersions(each.version, used.version) > 0 && hasPlatformOf(used, each),
@@ -68,7 +68,7 @@ export function likelyUpgrades(used: ItemVersion, listed: readonly ListedVersion
   return [...new Set(upgrades)].flatMap((version) => (version === undefined ? [] : { ...used, version }))
 }
 
-function hasPlatformOf(id: ItemVersion, { platforms }: ListedVersion): boolean {
+function hasPlatformOf(id: ItemVersion, { platforms }: PrefetchCandidate): boolean {
   return (
     id.platform === undefined ||
     platforms.length === 0 ||
@@ -76,7 +76,7 @@ function hasPlatformOf(id: ItemVersion, { platforms }: ListedVersion): boolean {
   )
 }
 
-export function supersedes(id: ItemVersion, other: ItemVersion): boolean {
+export function isNewerInSameSeries(id: ItemVersion, other: ItemVersion): boolean {
   return seriesOf(id) === seriesOf(other) && compareVersions(id.version, other.version) > 0
 }
 

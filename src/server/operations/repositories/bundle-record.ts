@@ -1,10 +1,15 @@
 import { z } from 'zod'
 import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { sha256 } from '../../cache/stored-record.ts'
-import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
-import { repositoryNotServed } from '../../mirror/view.ts'
-import type { CreatedBundle } from '../../upstream/repository-copies.ts'
-import { type IncomingItem, type OutgoingItem, parseRecord, type RecordReader } from '../transfer/exported-item.ts'
+import { storedSha256Schema } from '../../cache/stored-record.ts'
+import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
+import { repositoryNotServedError } from '../../mirror/view.ts'
+import type { TemporaryGitBundle } from '../../upstream/repository-copies.ts'
+import {
+  type ImportRecordReader,
+  type ItemToExport,
+  type ItemToImport,
+  parseExportRecord,
+} from '../transfer/exported-item.ts'
 import type { RepositoryOperations } from './repository-operations.ts'
 
 /** Where the records of git bundles are. A data directory has none: it keeps repositories as directories. */
@@ -13,7 +18,7 @@ const BUNDLES = 'git-bundles'
 const BundleRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  digest: sha256,
+  digest: storedSha256Schema,
   head: z
     .string()
     .regex(/^refs\/heads\/[^\p{Cc} ]{1,1000}$/u)
@@ -23,22 +28,24 @@ const BundleRecord = z.object({
 })
 
 /** The record of a repository's bundle in an export. */
-export function exportBundle(
-  { name, address }: NamedCopy,
-  { digest, head, seenAt, refDates }: CreatedBundle,
-): OutgoingItem {
+export function createGitBundleRecord(
+  { name, address }: NamedRepositoryCopy,
+  { digest, head, seenAt, refDates }: TemporaryGitBundle,
+): ItemToExport {
   const record = { format: 1, address: name, digest, head, seenAt, refDates } satisfies z.input<typeof BundleRecord>
   return { key: [BUNDLES, address.host, ...address.path.split('/')], record, digest }
 }
 
 /** Without `repositories`, every bundle is reported as not served. */
-export function startBundleImport(repositories: Pick<RepositoryOperations, 'import'> | undefined): RecordReader {
+export function startGitBundleImport(
+  repositories: Pick<RepositoryOperations, 'import'> | undefined,
+): ImportRecordReader {
   return (entry) => {
     if (entry.key[0] !== BUNDLES) return undefined
-    const { address: name, digest, head, seenAt, refDates } = parseRecord(entry, BundleRecord)
-    const take: IncomingItem['take'] = async ({ size, bytes }) => {
+    const { address: name, digest, head, seenAt, refDates } = parseExportRecord(entry, BundleRecord)
+    const take: ItemToImport['take'] = async ({ size, bytes }) => {
       const address = parseRepositoryName(name)
-      if (repositories === undefined) throw repositoryNotServed(address)
+      if (repositories === undefined) throw repositoryNotServedError(address)
       return await repositories.import(address, {
         digest,
         head,

@@ -5,7 +5,7 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
  * Runs `read` if the mirror or its fleet has the repository. Contacts no origin.
  * @throws MirrorError `STORAGE_*`, `BUCKET_*`
  */
-export async function ifCached<T>(
+export async function readIfRepositoryCached<T>(
   { copies, space, sources, updates, isAllowed }: RepositoryParts,
   address: RepositoryAddress,
   read: () => Promise<T>,
@@ -26,7 +26,7 @@ export async function readCachedRefs(
 ): Promise<Map<string, string>> {
   const { copies } = parts
   const read = () => Promise.all([copies.commits(address, signal), copies.head(address, signal)])
-  const [commits = [], head] = (await ifCached(parts, address, read)) ?? []
+  const [commits = [], head] = (await readIfRepositoryCached(parts, address, read)) ?? []
   const refs = new Map<string, string>()
   // Tags come last, and win as they do in git.
   for (const [ref, commit] of commits) {

@@ -1,13 +1,13 @@
-import type { Explanation, Fact } from '../../../admin-api/explain.ts'
+import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import { repositoryNotServed } from '../../mirror/view.ts'
+import { repositoryNotServedError } from '../../mirror/view.ts'
 import type { MovedTag } from '../../upstream/repository-copies.ts'
-import { aboutPart, ago, factOf, notCachedFact } from '../maintenance/fact.ts'
+import { createFindingTopic, createNotCachedFinding, describeTimeAgo, errorToFinding } from '../maintenance/fact.ts'
 
 const LOOK_UP_MS = 30_000
-const NOT_AT_REPLICA: Fact = {
+const NOT_AT_REPLICA: ExplainFinding = {
   about: 'repository',
   verdict: 'missing',
   text: 'Not cached at this replica: clients get it if the bucket has it.',
@@ -21,9 +21,9 @@ export async function explainRepository(
   parts: RepositoryParts,
   address: RepositoryAddress,
   ref: string | undefined,
-): Promise<Explanation> {
-  if (!parts.isAllowed(address)) return explainNotIncluded(address, ref)
-  const findings: Fact[] = [
+): Promise<ExplainResult> {
+  if (!parts.isAllowed(address)) return explainUnservedRepository(address, ref)
+  const findings: ExplainFinding[] = [
     { about: 'policy', verdict: 'ok', text: 'The `git` section of the configuration includes this repository.' },
     ...(await parts.space.use(address, () => explainCopy(parts, address, ref))),
     ...explainOrigin(parts, address, ref),
@@ -38,16 +38,23 @@ async function explainCopy(
   { space, copies, tags, sources }: RepositoryParts,
   address: RepositoryAddress,
   ref: string | undefined,
-): Promise<Fact[]> {
+): Promise<ExplainFinding[]> {
   const isSealed = sources.isSealed(address.host)
   const copy = await space.find(address)
   if (copy === undefined || !(await copies.has(address)))
     return [
-      isSealed && sources.canFetch(address.host) ? NOT_AT_REPLICA : notCachedFact({ about: 'repository' }, isSealed),
+      isSealed && sources.canFetch(address.host)
+        ? NOT_AT_REPLICA
+        : createNotCachedFinding({ about: 'repository' }, isSealed),
     ]
   const releases = await tags.read(address)
   const text = `Cached, ${copy.bytes} bytes, with ${pluralize(releases.size, 'release tag')}.`
-  const cached: Fact = { about: 'repository', verdict: 'ok', text, at: new Date(copy.changedAt).toISOString() }
+  const cached: ExplainFinding = {
+    about: 'repository',
+    verdict: 'ok',
+    text,
+    at: new Date(copy.changedAt).toISOString(),
+  }
   if (ref === undefined) return [cached]
   const found = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
   if (found === undefined)
@@ -57,7 +64,11 @@ async function explainCopy(
   return [cached, { about: 'ref', verdict: 'ok', text: `Clients get commit ${found.commit}.${rule}${limit}` }]
 }
 
-function explainOrigin({ updates, sources, now }: RepositoryParts, address: RepositoryAddress, ref?: string): Fact[] {
+function explainOrigin(
+  { updates, sources, now }: RepositoryParts,
+  address: RepositoryAddress,
+  ref?: string,
+): ExplainFinding[] {
   const isSealed = sources.isSealed(address.host)
   const last = updates.last(address)
   const moved = last?.moved.filter(({ tag }) => ref === undefined || tag === ref) ?? []
@@ -66,21 +77,25 @@ function explainOrigin({ updates, sources, now }: RepositoryParts, address: Repo
     return [{ about: 'origin', verdict: 'ok', text: 'This mirror is sealed: it contacts no origin.' }, ...moves]
   if (last === undefined) return []
   const { at, overruled, failure } = last
-  const checked: Fact = { about: 'origin', verdict: 'ok', text: `Checked for changes ${ago(at, now())}.` }
+  const checked: ExplainFinding = {
+    about: 'origin',
+    verdict: 'ok',
+    text: `Checked for changes ${describeTimeAgo(at, now())}.`,
+  }
   const text = 'It is not updated from the origin, because its name conflicts with a release tag.'
   const conflicts = overruled
     .filter((name) => ref === undefined || name.endsWith(`/${ref}`))
-    .map((name): Fact => ({ about: name, part: { kind: 'ref', name }, verdict: 'refused', text }))
-  return [failure === undefined ? checked : factOf({ about: 'origin' }, failure, at), ...moves, ...conflicts]
+    .map((name): ExplainFinding => ({ about: name, part: { kind: 'ref', name }, verdict: 'refused', text }))
+  return [failure === undefined ? checked : errorToFinding({ about: 'origin' }, failure, at), ...moves, ...conflicts]
 }
 
-function explainRename(to: RepositoryAddress | undefined): Fact[] {
+function explainRename(to: RepositoryAddress | undefined): ExplainFinding[] {
   if (to === undefined) return []
   const text = `It was renamed to ${formatRepositoryAddress(to)}. A client's policy must allow both names.`
   return [{ about: 'policy', verdict: 'ok', text }]
 }
 
-function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Fact {
+function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): ExplainFinding {
   const there = offered === undefined ? 'The origin deleted this tag.' : `The origin moved this tag to ${offered}.`
   const here =
     cached === undefined ? 'Its original commit is lost, so the tag is not served.' : `Clients still get ${cached}.`
@@ -88,10 +103,15 @@ function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Fac
     ? 'purge the repository with `forget` and import it again'
     : 'refresh the repository with `accept`'
   const advice = offered === undefined ? '' : ` To accept the move, ${way}.`
-  return { ...aboutPart('tag', tag), verdict: 'changed', text: `${there} ${here}${advice}`, code: 'RELEASE_CHANGED' }
+  return {
+    ...createFindingTopic('tag', tag),
+    verdict: 'changed',
+    text: `${there} ${here}${advice}`,
+    code: 'RELEASE_CHANGED',
+  }
 }
 
-function summarize(findings: readonly Fact[], isSealed: boolean): string {
+function summarize(findings: readonly ExplainFinding[], isSealed: boolean): string {
   const failure = findings.find(({ about }) => about === 'origin')?.code
   const outage = failure === undefined ? '' : `; its last update failed (${failure})`
   if (findings.some(({ about, verdict }) => about !== 'origin' && verdict === 'missing'))
@@ -102,8 +122,8 @@ function summarize(findings: readonly Fact[], isSealed: boolean): string {
 }
 
 /** Explains a repository that the section `git` of the configuration does not include. */
-export function explainNotIncluded(address: RepositoryAddress, ref: string | undefined): Explanation {
+export function explainUnservedRepository(address: RepositoryAddress, ref: string | undefined): ExplainResult {
   const name = formatRepositoryAddress(address)
-  const fact = factOf({ about: 'policy' }, repositoryNotServed(address))
+  const fact = errorToFinding({ about: 'policy' }, repositoryNotServedError(address))
   return { address: name, version: ref ?? null, summary: `${name} is hidden: ${fact.text}.`, findings: [fact] }
 }

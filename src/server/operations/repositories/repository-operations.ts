@@ -1,19 +1,19 @@
 import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
-import type { GitHosts } from '../../../terraform/protocol/git-rules.ts'
+import type { MirroredGitHosts } from '../../../terraform/protocol/git-rules.ts'
 import {
   formatRepositoryAddress,
   isFullCommitId,
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import { findCommit, openCommitFiles } from '../../mirror/repositories/commit-files.ts'
+import { openCommitConfigFiles, resolveRefToCommit } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { JobOutcome } from '../jobs/job.ts'
-import { ifCached, readCachedRefs } from './cached-refs.ts'
-import { explainNotIncluded, explainRepository } from './repository-explanation.ts'
+import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
+import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
 import { refreshRepository } from './repository-refresh.ts'
-import { listRepositories, repositoryNotFound } from './repository-stock.ts'
+import { listRepositories, repositoryNotFoundError } from './repository-stock.ts'
 import { exportRepository, findExportedRefs, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
@@ -21,15 +21,15 @@ import { verifyRepository } from './repository-verification.ts'
 export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
 
 /** The operations of a mirror that serves no git repositories. */
-export const NO_REPOSITORIES: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
+export const DISABLED_REPOSITORY_OPERATIONS: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
   list: async () => ({ items: [] }),
-  explain: async (address, ref) => explainNotIncluded(address, ref),
-  refresh: async ({ address }) => Promise.reject(repositoryNotFound(parseRepositoryName(address))),
-  purge: (address) => Promise.reject(repositoryNotFound(address)),
+  explain: async (address, ref) => explainUnservedRepository(address, ref),
+  refresh: async ({ address }) => Promise.reject(repositoryNotFoundError(parseRepositoryName(address))),
+  purge: (address) => Promise.reject(repositoryNotFoundError(address)),
 }
 
 /** Binds the use cases to their parts. */
-export function createRepositoryOperations(parts: RepositoryParts & { readonly hosts: () => GitHosts }) {
+export function createRepositoryOperations(parts: RepositoryParts & { readonly hosts: () => MirroredGitHosts }) {
   const { caseResolver } = parts
   /** Lets a use case take any spelling of a repository. */
   const withResolvedAddress =
@@ -57,13 +57,13 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     findExportedRefs: findExportedRefs.bind(undefined, parts),
     readRefs: withResolvedAddress(readCachedRefs),
     findCachedCommit: withResolvedAddress(({ copies }, address, ref: string | undefined, signal: AbortSignal) =>
-      ifCached(parts, address, () => copies.resolve(address, ref, signal)),
+      readIfRepositoryCached(parts, address, () => copies.resolve(address, ref, signal)),
     ),
     diff: withResolvedAddress(({ copies }, address, commits: readonly [string, string], signal: AbortSignal) =>
       copies.diff(address, commits, signal),
     ),
-    findCommit: withResolvedAddress(findCommit),
-    openFiles: withResolvedAddress(openCommitFiles),
+    findCommit: withResolvedAddress(resolveRefToCommit),
+    openFiles: withResolvedAddress(openCommitConfigFiles),
   }
 }
 
@@ -79,7 +79,7 @@ async function purgeRepository(
   const name = formatRepositoryAddress(address)
   await source.syncPins?.()
   const isCached = (await space.find(address)) !== undefined || (await source.isShared?.(address))
-  if (!isCached && !(forget && (await tags.read(address)).size > 0)) throw repositoryNotFound(address)
+  if (!isCached && !(forget && (await tags.read(address)).size > 0)) throw repositoryNotFoundError(address)
   const remove = () => updates.purge(address, { forget })
   const bytes = await (isCached ? pins.unlessPinned(name, remove) : remove())
   if (bytes === undefined) return { removed: [], pinned: [name], bytes: 0 }

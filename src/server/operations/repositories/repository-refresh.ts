@@ -2,7 +2,7 @@ import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.t
 import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import { repositoryNotFound } from './repository-stock.ts'
+import { repositoryNotFoundError } from './repository-stock.ts'
 
 /**
  * Queries a repository's origin again. With `accept`, a release tag that has moved at the origin moves here too.
@@ -18,7 +18,7 @@ export async function refreshRepository(
   const name = formatRepositoryAddress(address)
   const before = await tags.read(address)
   const isKnown = before.size > 0 || (await copies.has(address)) || (await source.isShared?.(address))
-  if (!isKnown) throw repositoryNotFound(address)
+  if (!isKnown) throw repositoryNotFoundError(address)
   if (sources.isSealed(address.host))
     throw new MirrorError('NOT_CACHED', `this mirror is sealed: import ${name} to update it`, { item: name })
   const { releases, moved } = await updates.fetch(address, { by: 'operator', accepted: accept ? tag : undefined })

@@ -7,10 +7,10 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import type { ListPage } from '../../cache/list-page.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
+import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 
 /** Selects repositories. `q` may be anywhere in the name, in any case. */
-export interface RepositoryQuery {
+export interface RepositoryListingFilter {
   readonly address?: string | undefined
   readonly origin?: string | undefined
   readonly q?: string | undefined
@@ -22,21 +22,21 @@ export interface RepositoryQuery {
 /** One page of repositories, sorted by name. @throws MirrorError `INVALID_ADDRESS`, `STORAGE_FAILED` */
 export async function listRepositories(
   parts: RepositoryParts,
-  query: RepositoryQuery,
+  query: RepositoryListingFilter,
 ): Promise<ListPage<CachedRepository>> {
   const address =
     query.address &&
     formatRepositoryAddress(await parts.caseResolver.resolve(parseRepositoryName(query.address), { isLookup: true }))
-  const page = pageOfRepositories(await parts.space.list(), { ...query, address })
+  const page = paginateRepositories(await parts.space.list(), { ...query, address })
   const items: CachedRepository[] = []
   for (const copy of page.items) items.push(await toRow(parts, copy))
   return { ...page, items }
 }
 
 /** Selects from repositories that are sorted by name. @throws MirrorError `INVALID_ADDRESS` */
-export function pageOfRepositories<Copy extends NamedCopy>(
+export function paginateRepositories<Copy extends NamedRepositoryCopy>(
   copies: readonly Copy[],
-  { address, origin, q = '', after = '', limit }: RepositoryQuery,
+  { address, origin, q = '', after = '', limit }: RepositoryListingFilter,
 ): ListPage<Copy> {
   const wanted = address === undefined ? undefined : formatRepositoryAddress(parseRepositoryName(address))
   const matching = copies
@@ -48,7 +48,7 @@ export function pageOfRepositories<Copy extends NamedCopy>(
 
 async function toRow(
   { tags, updates, usage, pins }: RepositoryParts,
-  { name, address, bytes, changedAt }: NamedCopy,
+  { name, address, bytes, changedAt }: NamedRepositoryCopy,
 ): Promise<CachedRepository> {
   const { lastUsedAt, hits } = usage.of(name)
   const moved = updates.last(address)?.moved ?? []
@@ -67,7 +67,7 @@ async function toRow(
 }
 
 /** The error for an operator who names a repository that is not cached. */
-export function repositoryNotFound(address: RepositoryAddress): MirrorError<'ITEM_NOT_FOUND'> {
+export function repositoryNotFoundError(address: RepositoryAddress): MirrorError<'ITEM_NOT_FOUND'> {
   const item = formatRepositoryAddress(address)
   const message = `${item} is not cached; \`terramirror list --repositories\` shows the cached repositories`
   return new MirrorError('ITEM_NOT_FOUND', message, { item })

@@ -1,18 +1,18 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
-import type { CreatedBundle, ExportedRefs, IncomingBundle } from '../../upstream/repository-copies.ts'
-import type { JobResult } from '../jobs/job.ts'
+import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
+import type { IncomingGitBundle, PinnedRefsForExport, TemporaryGitBundle } from '../../upstream/repository-copies.ts'
+import type { JobItemResult } from '../jobs/job.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 const MAX_NAMED = 5
 
 /** A repository to export. */
-export interface ExportedCopy extends NamedCopy {
+export interface RepositoryToExport extends NamedRepositoryCopy {
   /** True if this replica's copy is missing or may lack something. */
   readonly isNewerInBucket?: boolean
-  readonly pinned?: (ExportedRefs & { readonly set: string }) | undefined
+  readonly pinned?: (PinnedRefsForExport & { readonly set: string }) | undefined
 }
 
 /**
@@ -22,9 +22,9 @@ export interface ExportedCopy extends NamedCopy {
  */
 export async function findExportedRefs(
   parts: RepositoryParts,
-  copy: ExportedCopy,
+  copy: RepositoryToExport,
   signal: AbortSignal,
-): Promise<ExportedCopy['pinned']> {
+): Promise<RepositoryToExport['pinned']> {
   const { copies, updates } = parts
   const { name, address, pinned } = copy
   if (pinned === undefined) return undefined
@@ -47,7 +47,7 @@ export async function findExportedRefs(
 }
 
 /** Fetches a copy again if it was damaged or evicted. */
-async function restoreCopy(parts: RepositoryParts, copy: ExportedCopy, signal: AbortSignal): Promise<void> {
+async function restoreCopy(parts: RepositoryParts, copy: RepositoryToExport, signal: AbortSignal): Promise<void> {
   const { copies, updates } = parts
   const { name, address } = copy
   if (copy.isNewerInBucket) await updates.restore(address)
@@ -66,9 +66,9 @@ async function restoreCopy(parts: RepositoryParts, copy: ExportedCopy, signal: A
  */
 export async function exportRepository(
   parts: RepositoryParts,
-  copy: ExportedCopy,
+  copy: RepositoryToExport,
   signal: AbortSignal,
-): Promise<CreatedBundle | undefined> {
+): Promise<TemporaryGitBundle | undefined> {
   return await parts.space.use(copy.address, async () => {
     await restoreCopy(parts, copy, signal)
     // A repair can lose pinned commits.
@@ -84,8 +84,8 @@ export async function exportRepository(
 export async function importRepository(
   { updates }: RepositoryParts,
   address: RepositoryAddress,
-  bundle: IncomingBundle,
-): Promise<JobResult> {
+  bundle: IncomingGitBundle,
+): Promise<JobItemResult> {
   const { isChanged, moved, ahead = [] } = await updates.import(address, bundle)
   const [first, ...others] = moved.filter(({ offered }) => offered !== undefined)
   if (first === undefined) {

@@ -1,15 +1,15 @@
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { ScrubObserver } from '../../cache/observer.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
-import type { CheckOptions } from '../../upstream/repository-copies.ts'
-import type { JobResult } from '../jobs/job.ts'
-import { describeRepair } from '../maintenance/fact.ts'
+import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
+import type { RepositoryIntegrityCheckOptions } from '../../upstream/repository-copies.ts'
+import type { JobItemResult } from '../jobs/job.ts'
+import { describeFileRepair } from '../maintenance/fact.ts'
 
 const DAMAGED = 'its files were damaged'
 
-export interface VerificationOptions extends CheckOptions {
+export interface VerifyRepositoryOptions extends RepositoryIntegrityCheckOptions {
   /** Clones a damaged repository again from the origin or bucket, if any, and uploads what the bucket lacks. */
   readonly repair: boolean
   readonly observer?: ScrubObserver | undefined
@@ -18,23 +18,24 @@ export interface VerificationOptions extends CheckOptions {
 /** Checks a repository for damage. @throws the reason of the signal */
 export async function verifyRepository(
   { copies, space, source, updates, sources, log }: RepositoryParts,
-  { name, address, bytes }: NamedCopy,
-  { repair, observer, ...check }: VerificationOptions,
-): Promise<JobResult> {
+  { name, address, bytes }: NamedRepositoryCopy,
+  { repair, observer, ...check }: VerifyRepositoryOptions,
+): Promise<JobItemResult> {
   const isIntact = await space.use(address, () => copies.isIntact(address, check))
   // It may have been evicted or purged since it was listed.
   if ((await space.find(address)) === undefined) return { outcome: 'done' }
   observer?.scrubbed({ bytes, result: isIntact ? 'good' : 'damaged' })
   if (isIntact) {
     const warn = (err: unknown): void => log.warn({ item: name, err }, 'could not copy a git repository to the bucket')
-    if (repair && source.publish !== undefined) await untilAborted(updates.publish(address).catch(warn), check.signal)
+    if (repair && source.publish !== undefined)
+      await awaitUnlessAborted(updates.publish(address).catch(warn), check.signal)
     return { outcome: 'done', bytes }
   }
   log.error({ item: name }, `verification: ${DAMAGED}`)
   if (!repair) return { outcome: 'failed', reason: DAMAGED }
-  if (!sources.canFetch(address.host)) return { outcome: 'failed', reason: `${DAMAGED}; ${describeRepair(true)}` }
+  if (!sources.canFetch(address.host)) return { outcome: 'failed', reason: `${DAMAGED}; ${describeFileRepair(true)}` }
   try {
-    await untilAborted(updates.repair(address), check.signal)
+    await awaitUnlessAborted(updates.repair(address), check.signal)
     return { outcome: 'done', bytes, reason: `${DAMAGED}; it was fetched again` }
   } catch (error) {
     check.signal.throwIfAborted()

@@ -1,37 +1,37 @@
-import { unlessInvalid } from '../../../base/errors.ts'
-import { once } from '../../../base/once.ts'
-import type { Client } from '../../../terraform/protocol/client-configuration.ts'
-import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
+import { parseOrUndefined } from '../../../base/errors.ts'
+import { getOrCompute } from '../../../base/once.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
-  satisfies,
+  satisfiesConstraint,
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
-import type { View } from '../../mirror/view.ts'
-import { parseWantedVersion } from '../warm/wanted-version.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { parseRequestedVersion } from '../warm/wanted-version.ts'
 
 /** The versions that a sealed mirror would offer if it had certain items. Addresses are in full. */
-export class AvailableVersions {
+export class AvailableVersionIndex {
   /** The platforms of all provider packages. */
   readonly platforms = new Set<string>()
   /** The clients whose default registry has any item. */
-  readonly clients = new Set<Client>()
+  readonly clients = new Set<TerraformOrTofu>()
   readonly #addresses = new Map<string, Map<Version, string[]>>()
   readonly #allowed = new Map<string, Version[]>()
-  readonly #view: View | undefined
+  readonly #view: CallerView | undefined
 
   /** `names` are those of cached items. Versions that `view` bans do not count. */
-  constructor(names: Iterable<string>, view: View | undefined) {
+  constructor(names: Iterable<string>, view: CallerView | undefined) {
     this.#view = view
     for (const name of new Set(names)) {
       const [address = '', version, platform] = name.split(' ') as [string, Version?, string?]
       if (version === undefined) continue
       const versions = this.#addresses.get(address) ?? new Map<Version, string[]>()
       this.#addresses.set(address, versions.set(version, (versions.get(version) ?? []).concat(platform ?? [])))
-      const client = clientOfRegistry(address.slice(0, address.indexOf('/')) as Hostname)
+      const client = findClientByDefaultRegistry(address.slice(0, address.indexOf('/')) as Hostname)
       if (client !== undefined) this.clients.add(client)
       if (platform !== undefined) this.platforms.add(platform)
     }
@@ -43,10 +43,10 @@ export class AvailableVersions {
 
   /** Oldest first. Without a constraint, all except pre-releases, which no root chooses by itself. */
   versionsOf(address: string, constraint: VersionConstraint = ANY_VERSION): Version[] {
-    const allowed = once(this.#allowed, address, () =>
+    const allowed = getOrCompute(this.#allowed, address, () =>
       sortVersions(this.#addresses.get(address)?.keys() ?? []).filter((version) => !this.#isBanned(address, version)),
     )
-    return allowed.filter((version) => satisfies(version, constraint))
+    return allowed.filter((version) => satisfiesConstraint(version, constraint))
   }
 
   /** The union of these versions' platforms. */
@@ -57,8 +57,8 @@ export class AvailableVersions {
   #isBanned(address: string, version: Version): boolean {
     const filter = this.#view?.filter
     if (filter === undefined) return false
-    const item = parseFullAddress(address)
-    const exact = unlessInvalid(() => parseWantedVersion(version, item.kind))
+    const item = parseFullItemAddress(address)
+    const exact = parseOrUndefined(() => parseRequestedVersion(version, item.kind))
     return exact !== undefined && filter.narrowConstraint(item, exact.constraint) === undefined
   }
 }

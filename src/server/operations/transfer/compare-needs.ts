@@ -1,25 +1,25 @@
-import { coreOf } from '../../../terraform/protocol/versions/version.ts'
-import { lowestMatching, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { parseWantedVersion, type WantedVersion, wantedByAll } from '../warm/wanted-version.ts'
-import type { AvailableVersions } from './available-versions.ts'
-import type { CallNeeds, Missing } from './cached-needs.ts'
+import { getVersionNumbers } from '../../../terraform/protocol/versions/version.ts'
+import { lowestPossibleVersion, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from '../warm/wanted-version.ts'
+import type { AvailableVersionIndex } from './available-versions.ts'
+import type { MissingDependency, ModuleCallRequirements } from './cached-needs.ts'
 
 /** What a change means for roots that worked before it. */
-export interface Finding {
+export interface TransferFinding {
   readonly reason: string
   /** `notice`: nothing is missing. `unchecked`: the effect is unknown. */
   readonly kind: 'gap' | 'notice' | 'unchecked'
   /** What would close the gap. */
-  readonly missing?: Missing
+  readonly missing?: MissingDependency
 }
 
 /**
  * Returns the `platforms` on which a module call can be installed. Assumes that clients can reach unmirrored sources.
  */
-export function findWorkingPlatforms(
-  { providers, missing, failures }: CallNeeds,
+export function findInstallablePlatforms(
+  { providers, missing, failures }: ModuleCallRequirements,
   platforms: readonly string[],
-  available: AvailableVersions,
+  available: AvailableVersionIndex,
 ): string[] {
   if (missing.length > 0 || [...failures.values()].some(({ outcome }) => outcome !== 'refused')) return []
   const ofProviders = Array.from(providers, ([address, { constraint }]) =>
@@ -29,11 +29,11 @@ export function findWorkingPlatforms(
 }
 
 /** What a call lacks on the platforms where it worked before. Each reason continues a sentence about the call. */
-export function* compareNeeds(
-  { before, after }: { readonly before: CallNeeds; readonly after: CallNeeds },
+export function* compareModuleRequirements(
+  { before, after }: { readonly before: ModuleCallRequirements; readonly after: ModuleCallRequirements },
   platforms: readonly string[],
-  available: AvailableVersions,
-): Generator<Finding> {
+  available: AvailableVersionIndex,
+): Generator<TransferFinding> {
   yield* compareCalls(before, after)
   for (const [address, wanted] of after.providers) {
     const earlier = before.providers.get(address)
@@ -41,26 +41,29 @@ export function* compareNeeds(
     yield* checkProvider({ address, wanted }, platforms, available)
     const rejected = available
       .versionsOf(address, earlier?.constraint)
-      .findLast((each) => !satisfies(each, wanted.constraint))
+      .findLast((each) => !satisfiesConstraint(each, wanted.constraint))
     if (rejected === undefined) continue
     yield {
       kind: 'notice',
       reason: `needs ${address} ${wanted.text}, so roots that lock or require ${rejected} must upgrade`,
     }
     // Many roots stay within one major version, so a higher one does not help them.
-    const sameMajor = wantedByAll([wanted, parseWantedVersion(`~> ${coreOf(rejected)[0]}.0`, 'provider')])
+    const sameMajor = intersectRequestedVersions([
+      wanted,
+      parseRequestedVersion(`~> ${getVersionNumbers(rejected)[0]}.0`, 'provider'),
+    ])
     const hasMatch = available.versionsOf(address, wanted.constraint).length > 0
     const used = platforms.filter((platform) => available.platformsOf(address, [rejected]).has(platform))
-    if (hasMatch && lowestMatching(sameMajor.constraint))
+    if (hasMatch && lowestPossibleVersion(sameMajor.constraint))
       yield* checkProvider({ address, wanted: sameMajor }, used, available)
   }
 }
 
 function checkProvider(
-  { address, wanted }: { address: string; wanted: WantedVersion },
+  { address, wanted }: { address: string; wanted: RequestedVersion },
   platforms: readonly string[],
-  available: AvailableVersions,
-): Finding[] {
+  available: AvailableVersionIndex,
+): TransferFinding[] {
   const chosen = available.versionsOf(address, wanted.constraint).slice(-1)
   const cached = available.platformsOf(address, chosen)
   return platforms.flatMap((platform) =>
@@ -68,17 +71,20 @@ function checkProvider(
   )
 }
 
-function compareCalls(before: CallNeeds, { missing, failures, problems }: CallNeeds): Finding[] {
+function compareCalls(
+  before: ModuleCallRequirements,
+  { missing, failures, problems }: ModuleCallRequirements,
+): TransferFinding[] {
   const failed = [...failures].flatMap(([item, { reason }]) =>
     before.failures.has(item) ? [] : `${item} fails: ${reason}`,
   )
   const unknown =
     problems.length > before.problems.length ? problems.filter((each) => !before.problems.includes(each)) : []
   const others = [...failed, ...unknown.map((reason) => `is not covered: ${reason}`)]
-  return [...missing.map(toGapFinding), ...others.map((reason): Finding => ({ kind: 'gap', reason }))]
+  return [...missing.map(toGapFinding), ...others.map((reason): TransferFinding => ({ kind: 'gap', reason }))]
 }
 
-function toGapFinding(missing: Missing): Finding {
+function toGapFinding(missing: MissingDependency): TransferFinding {
   const { address, version, platform } = missing
   return {
     kind: 'gap',

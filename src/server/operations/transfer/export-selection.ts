@@ -1,4 +1,4 @@
-import { pinKey, pinnableForms } from '../../cache/pins/pinned-item.ts'
+import { getCoveringPinKeys, toPinKey } from '../../cache/pins/pinned-item.ts'
 import type { PinnedSet } from '../../cache/pins/pinned-set.ts'
 
 const ENDS_WITH_VERSION_OR_PLATFORM = / \d+(?:\.\d+){2,}(?:[-+]\S+)?(?: \w+_\w+)?$/
@@ -26,7 +26,7 @@ export interface ExportSelection {
   readonly since?: number | undefined
 }
 
-export function hasPrefix(name: string, prefix: string): boolean {
+export function matchesNamePrefix(name: string, prefix: string): boolean {
   return `${name} `.startsWith(ENDS_WITH_VERSION_OR_PLATFORM.test(prefix) ? `${prefix} ` : prefix)
 }
 
@@ -36,9 +36,9 @@ export function explainMissingPins(
   prefix: string,
   cached: readonly { readonly name: string }[],
 ): string[] {
-  const keys = new Set(cached.flatMap(({ name }) => pinnableForms(name)))
+  const keys = new Set(cached.flatMap(({ name }) => getCoveringPinKeys(name)))
   const missing = items
-    .filter((item) => hasPrefix(item, prefix) && !keys.has(pinKey(item)))
+    .filter((item) => matchesNamePrefix(item, prefix) && !keys.has(toPinKey(item)))
     .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
   if (incomplete === undefined) return missing
   return [`the pin set ${set} is incomplete, because ${incomplete}; fix that, and warm it again`, ...missing]

@@ -1,30 +1,30 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { withPauses } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import { pluralize } from '../../../base/plural.ts'
-import { forAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { findProgramAt } from '../../../terraform/protocol/programs.ts'
+import { dispatchByItemKind, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
-import { asPackage, parseItemName } from '../../cache/item-name.ts'
-import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
-import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
-import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
-import type { UpstreamFor } from '../../mirror/upstreams.ts'
-import { type BlobStore, blobBytes } from '../../store/blob-store.ts'
-import type { DirectoryEntry } from '../../store/directory-entry.ts'
-import type { Kinds } from '../kinds/kind.ts'
-import type { Restoration } from '../maintenance/restoration.ts'
-import { findLiteralPrefix } from '../name-prefix.ts'
-import { type ListPublished, type PublishedItem, withPublished } from '../published.ts'
-import { exportBundle } from '../repositories/bundle-record.ts'
-import type { ExportedCopy } from '../repositories/repository-transfer.ts'
-import { type ExportReviewParts, type ReviewedExport, reviewExport } from './export-review.ts'
-import { type ExportSelection, explainMissingPins, hasPrefix } from './export-selection.ts'
-import { type ExportedItem, toEntries } from './exported-item.ts'
-import { startCheckLimit } from './gap-check.ts'
-import { toMirrorDirectory } from './mirror-directory-export.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import { parseItemName, toPackageId } from '../../cache/item-name.ts'
+import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
+import type { PackageHashCache } from '../../mirror/providers/package-hashes.ts'
+import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
+import type { ProviderUpstreamLookup } from '../../mirror/upstreams.ts'
+import { type BlobStore, readBlobChunks } from '../../store/blob-store.ts'
+import type { ExportEntry } from '../../store/directory-entry.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
+import type { LostFileRestorer } from '../maintenance/restoration.ts'
+import { resolvePrefixLiteralFirst } from '../name-prefix.ts'
+import { type InHouseItem, type ListInHouseItems, mergeInHouseItems } from '../published.ts'
+import { createGitBundleRecord } from '../repositories/bundle-record.ts'
+import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
+import { type ExportImpactInput, type ExportImpactParts, predictExportImpact } from './export-review.ts'
+import { type ExportSelection, explainMissingPins, matchesNamePrefix } from './export-selection.ts'
+import { type ExportedItem, toExportEntries } from './exported-item.ts'
+import { startGapCheckTimeout } from './gap-check.ts'
+import { toMirrorDirectoryFiles } from './mirror-directory-export.ts'
 
 /** An unreadable record must not prevent the export of all others. */
 const RECONCILE_MS = 120_000
@@ -47,34 +47,34 @@ export interface PreparedExport {
 }
 
 /** What the bucket of a fleet has. */
-export interface FleetContents {
+export interface FleetBucketContents {
   readonly items: readonly CachedItem[]
-  readonly copies: readonly NamedCopy[]
+  readonly copies: readonly NamedRepositoryCopy[]
 }
 
-export interface ExportParts extends ExportReviewParts {
+export interface CacheExporterParts extends ExportImpactParts {
   /** Undefined without other replicas. */
-  readonly fleet?: { contents(signal: AbortSignal): Promise<FleetContents> } | undefined
+  readonly fleet?: { contents(signal: AbortSignal): Promise<FleetBucketContents> } | undefined
   readonly sharedPins?: { changedAll(): Promise<void> } | undefined
-  readonly listPublished: ListPublished
-  readonly kinds: Kinds
-  readonly sources: { readonly providers: UpstreamFor }
-  readonly inventory: Inventory
-  readonly pins: Pick<PinnedSets, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
+  readonly listPublished: ListInHouseItems
+  readonly kinds: OperationsByKind
+  readonly sources: { readonly providers: ProviderUpstreamLookup }
+  readonly inventory: CacheInventory
+  readonly pins: Pick<PinSetStore, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
   readonly blobs: BlobStore
-  readonly restorer: Pick<Restoration, 'fetch'>
+  readonly restorer: Pick<LostFileRestorer, 'fetch'>
   /** From when the age of an item counts, if that is known. */
   readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
   /** Packs the entries into one file. */
-  readonly pack: (entries: AsyncIterable<DirectoryEntry>) => AsyncIterable<Uint8Array>
-  readonly hashes: Pick<PackageHashes, 'get'>
+  readonly pack: (entries: AsyncIterable<ExportEntry>) => AsyncIterable<Uint8Array>
+  readonly hashes: Pick<PackageHashCache, 'get'>
 }
 
 /** Writes cached and in-house items, with their checksums and signatures, for another mirror. */
-export class Export {
-  readonly #parts: ExportParts
+export class CacheExporter {
+  readonly #parts: CacheExporterParts
 
-  constructor(parts: ExportParts) {
+  constructor(parts: CacheExporterParts) {
     this.#parts = parts
   }
 
@@ -87,7 +87,7 @@ export class Export {
    */
   async prepare(requested: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
     const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
-    const limit = startCheckLimit(signal)
+    const limit = startGapCheckTimeout(signal)
     const isMirror = requested.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -99,25 +99,29 @@ export class Export {
     if (shared !== undefined && requested.pins !== undefined) await this.#parts.sharedPins?.changedAll()
     const isReplicaOnly = fleet !== undefined && shared === undefined
     const published = isReplicaOnly ? undefined : await listPublished({ waitMs: ORIGIN_WAIT_MS, isCurrent: true })
-    const all = withPublished(mergeByName(inventory.all(), shared?.items ?? []), published?.items ?? [])
+    const all = mergeInHouseItems(mergeByName(inventory.all(), shared?.items ?? []), published?.items ?? [])
     const warnings = [...(published?.warnings ?? [])]
     const cached = [...all, ...(shared?.copies ?? []), ...((await this.#parts.repositories?.all()) ?? [])]
-    const found = findLiteralPrefix(
+    const found = resolvePrefixLiteralFirst(
       requested.prefix,
       cached.map(({ name }) => name),
     )
     const selection = 'prefix' in found ? { ...requested, prefix: found.prefix } : requested
-    const isProvider = ({ id }: SelectedItem) => asPackage(id) && !findProgramAt(id.address.hostname)
+    const isProvider = ({ id }: SelectedItem) => toPackageId(id) && !findProgramByHost(id.address.hostname)
     const selected = (await this.#select(selection, all)).filter((each) => !isMirror || isProvider(each))
     const items = await this.#fetchLost(selected, warnings, signal)
     const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)
     if (set !== undefined) warnings.push(...explainMissingPins(set, selection.prefix, cached))
     warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
-    const copies: ExportedCopy[] = []
+    const copies: RepositoryToExport[] = []
     for (const copy of isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)) {
       copies.push(set === undefined ? copy : await this.#withPinnedRefs(copy, set.name, { signal, limit }))
     }
-    const report = await reviewExport({ ...this.#guessOtherMirror(selection, items, all), copies }, this.#parts, limit)
+    const report = await predictExportImpact(
+      { ...this.#guessOtherMirror(selection, items, all), copies },
+      this.#parts,
+      limit,
+    )
     const gaps = warnings.length + report.gaps.length
     warnings.push(
       ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ` (wanted: ${wanted})` : ''}`),
@@ -134,7 +138,7 @@ export class Export {
       gaps,
       archive: () => {
         const exported = this.#export(items, copies, signal)
-        return isMirror ? packTar(toMirrorDirectory(exported, hashes)) : pack(toEntries(exported))
+        return isMirror ? packTar(toMirrorDirectoryFiles(exported, hashes)) : pack(toExportEntries(exported))
       },
     }
   }
@@ -168,10 +172,10 @@ export class Export {
 
   /** Checks the commits now if there is time, because an error cannot be explained once the export is streaming. */
   async #withPinnedRefs(
-    copy: ExportedCopy,
+    copy: RepositoryToExport,
     set: string,
     { signal, limit }: { signal: AbortSignal; limit: AbortSignal },
-  ): Promise<ExportedCopy> {
+  ): Promise<RepositoryToExport> {
     const { pins, repositories } = this.#parts
     const own = pins.refsOf(copy.name, [set])
     if (own.length === 0) return copy
@@ -184,7 +188,7 @@ export class Export {
     { pins: set, since }: ExportSelection,
     exported: readonly SelectedItem[],
     all: readonly { readonly name: string }[],
-  ): Omit<ReviewedExport, 'copies'> {
+  ): Omit<ExportImpactInput, 'copies'> {
     const items = new Set(exported.map(({ name }) => name))
     const available = all.map(({ name }) => name).filter((name) => set === undefined || this.#parts.pins.isPinned(name))
     const isPartial = set !== undefined || since !== undefined
@@ -193,15 +197,15 @@ export class Export {
 
   async #select(
     { prefix, pins: set, since = 0 }: ExportSelection,
-    all: readonly (CachedItem | PublishedItem)[],
+    all: readonly (CachedItem | InHouseItem)[],
   ): Promise<SelectedItem[]> {
     const { pins } = this.#parts
     if (set !== undefined && pins.get(set) === undefined) {
       throw new MirrorError('ITEM_NOT_FOUND', `there is no pin set ${JSON.stringify(set)}`, { item: set })
     }
-    const selected = await Array.fromAsync(withPauses(all), (item) => {
+    const selected = await Array.fromAsync(withEventLoopYields(all), (item) => {
       const { name } = item
-      const isChosen = hasPrefix(name, prefix) && (!('cachedAt' in item) || item.cachedAt >= since)
+      const isChosen = matchesNamePrefix(name, prefix) && (!('cachedAt' in item) || item.cachedAt >= since)
       const id = isChosen && (set === undefined || pins.setsOf(name).includes(set)) ? parseItemName(name) : undefined
       return id === undefined ? [] : [{ ...item, id }]
     })
@@ -211,8 +215,8 @@ export class Export {
   /** A set does not record when an item was added, so an item cached long ago may be new to the other mirror. */
   async #explainEarlierPins(
     selection: ExportSelection,
-    all: readonly (CachedItem | PublishedItem)[],
-    shared: readonly NamedCopy[] | undefined,
+    all: readonly (CachedItem | InHouseItem)[],
+    shared: readonly NamedRepositoryCopy[] | undefined,
   ): Promise<string[]> {
     const { pins: name, since } = selection
     const set = name === undefined ? undefined : this.#parts.pins.get(name)
@@ -228,15 +232,15 @@ export class Export {
 
   async #selectRepositories(
     { prefix, pins: set, since = 0 }: ExportSelection,
-    shared: readonly NamedCopy[] = [],
-  ): Promise<ExportedCopy[]> {
+    shared: readonly NamedRepositoryCopy[] = [],
+  ): Promise<RepositoryToExport[]> {
     const { repositories, pins } = this.#parts
     if (repositories === undefined) return []
     const own = new Map((await repositories.all(prefix)).map((copy) => [copy.name, copy]))
     const newer = shared.filter(
-      ({ name, changedAt }) => hasPrefix(name, prefix) && changedAt > (own.get(name)?.changedAt ?? 0),
+      ({ name, changedAt }) => matchesNamePrefix(name, prefix) && changedAt > (own.get(name)?.changedAt ?? 0),
     )
-    return mergeByName<ExportedCopy>(
+    return mergeByName<RepositoryToExport>(
       [...own.values()],
       newer.map((copy) => ({ ...copy, isNewerInBucket: true })),
     ).filter(({ name, changedAt }) => changedAt >= since && (set === undefined || pins.setsOf(name).includes(set)))
@@ -244,7 +248,7 @@ export class Export {
 
   async *#export(
     items: readonly SelectedItem[],
-    copies: readonly ExportedCopy[],
+    copies: readonly RepositoryToExport[],
     signal: AbortSignal,
   ): AsyncGenerator<ExportedItem, void, undefined> {
     let lastVersion: string | undefined
@@ -255,11 +259,12 @@ export class Export {
       await using blob = found.blob
       lastVersion = version
       const releasedAt = await this.#parts.findReleaseDate?.(id)
-      yield { ...found.item, id, releasedAt, size: blob.size, bytes: blobBytes(blob) }
+      yield { ...found.item, id, releasedAt, size: blob.size, bytes: readBlobChunks(blob) }
     }
     for (const copy of copies) {
       await using bundle = await this.#parts.repositories?.export(copy, signal)
-      if (bundle !== undefined) yield { ...exportBundle(copy, bundle), size: bundle.size, bytes: bundle.read() }
+      if (bundle !== undefined)
+        yield { ...createGitBundleRecord(copy, bundle), size: bundle.size, bytes: bundle.read() }
     }
   }
 
@@ -276,13 +281,13 @@ export class Export {
 
   /** Undefined if a file is missing. The caller disposes of the blob. */
   async #open(id: ItemVersion, options: { isFirst: boolean }) {
-    const item = await forAddress(this.#parts.kinds, id).export(id, options)
+    const item = await dispatchByItemKind(this.#parts.kinds, id).export(id, options)
     const blob = item && (await this.#parts.blobs.open(item.digest))
     return blob && { item, blob }
   }
 }
 
-type SelectedItem = (CachedItem | PublishedItem) & { readonly id: ItemVersion }
+type SelectedItem = (CachedItem | InHouseItem) & { readonly id: ItemVersion }
 
 /** For a name that both have, the bucket's entry counts. Sorted, so that the packages of a provider stay together. */
 function mergeByName<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {

@@ -3,29 +3,29 @@ import { type ErrorFields, MirrorError } from '../../../base/errors.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.ts'
+import { type ExportEntry, invalidExportError } from '../../store/directory-entry.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { JobOutcome, JobResult } from '../jobs/job.ts'
+import type { JobItemResult, JobOutcome } from '../jobs/job.ts'
 
 /**
  * In an export, each record precedes its blobs, and a release precedes its first archive. A record's key gives its
  * kind, and its content gives its address.
  */
 
-export type RecordEntry = Extract<DirectoryEntry, { kind: 'record' }>
-export type BlobEntry = Extract<DirectoryEntry, { kind: 'blob' }>
+export type ExportRecordEntry = Extract<ExportEntry, { kind: 'record' }>
+export type ExportBlobEntry = Extract<ExportEntry, { kind: 'blob' }>
 
 /** The record of an item, and the digest of the archive that follows it. */
-export interface OutgoingItem {
+export interface ItemToExport {
   /** Entries that the reader needs first, such as signed checksums. */
-  readonly before?: readonly DirectoryEntry[]
+  readonly before?: readonly ExportEntry[]
   readonly key: RecordKey
   readonly record: object
   readonly digest: Sha256
 }
 
 /** An item with its archive, whose bytes can only be read before the next item is requested. */
-export interface ExportedItem extends OutgoingItem, Pick<BlobEntry, 'size' | 'bytes'> {
+export interface ExportedItem extends ItemToExport, Pick<ExportBlobEntry, 'size' | 'bytes'> {
   /** Undefined for a git repository. */
   readonly id?: ItemVersion
   /** From when the age of the version counts, in milliseconds since 1970, if the exporting mirror knows it. */
@@ -33,7 +33,7 @@ export interface ExportedItem extends OutgoingItem, Pick<BlobEntry, 'size' | 'by
 }
 
 /** An item whose record was read. Its name is as the record states it, and is not validated yet. */
-export interface IncomingItem {
+export interface ItemToImport {
   readonly address: string
   readonly version?: Version
   readonly platform?: string
@@ -42,22 +42,24 @@ export interface IncomingItem {
    * Verifies and caches the archive.
    * @throws MirrorError if the item is rejected
    */
-  take(archive: BlobEntry): Promise<JobOutcome | JobResult>
+  take(archive: ExportBlobEntry): Promise<JobOutcome | JobItemResult>
 }
 
 /** A record followed by verification files instead of an archive. `collect` returns false for an unrelated blob. */
-export interface IncomingEvidence {
-  collect(blob: BlobEntry): Promise<boolean>
+export interface VerificationFileCollector {
+  collect(blob: ExportBlobEntry): Promise<boolean>
 }
 
 /** Reads the records of one kind; undefined for others. @throws MirrorError `REQUEST_INVALID` */
-export type RecordReader = (entry: RecordEntry) => IncomingItem | IncomingEvidence | undefined
+export type ImportRecordReader = (entry: ExportRecordEntry) => ItemToImport | VerificationFileCollector | undefined
 
 /** An extra key of a record in an export. Versions of the program that do not know it ignore it. */
 const Dated = z.object({ releasedAt: z.number().positive().max(Date.UTC(9999)) })
 
 /** @throws any error from `items` */
-export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGenerator<DirectoryEntry, void, undefined> {
+export async function* toExportEntries(
+  items: AsyncIterable<ExportedItem>,
+): AsyncGenerator<ExportEntry, void, undefined> {
   for await (const { before = [], key, record, releasedAt, digest, size, bytes } of items) {
     yield* before
     yield { kind: 'record', key, document: { ...record, releasedAt } }
@@ -69,9 +71,9 @@ export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGener
  * The inverse of `toExportEntries`.
  * @throws MirrorError `REQUEST_INVALID` for any other input, or any error from `entries`
  */
-export async function* toItems(entries: AsyncIterable<DirectoryEntry>, readers: readonly RecordReader[]) {
-  let collector: IncomingEvidence | undefined
-  let next: (IncomingItem & Partial<z.infer<typeof Dated>>) | undefined
+export async function* parseExportEntries(entries: AsyncIterable<ExportEntry>, readers: readonly ImportRecordReader[]) {
+  let collector: VerificationFileCollector | undefined
+  let next: (ItemToImport & Partial<z.infer<typeof Dated>>) | undefined
   for await (const entry of entries) {
     if (next !== undefined) {
       if (entry.kind !== 'blob' || entry.digest !== next.digest) throw missingArchiveError(next)
@@ -82,26 +84,29 @@ export async function* toItems(entries: AsyncIterable<DirectoryEntry>, readers: 
       if ('collect' in read) collector = read
       else next = { ...read, ...Dated.safeParse(entry.document).data }
     } else if (!(await collector?.collect(entry))) {
-      throw invalidExport(`the blob ${entry.digest} does not belong to any record before it`)
+      throw invalidExportError(`the blob ${entry.digest} does not belong to any record before it`)
     }
   }
   if (next !== undefined) throw missingArchiveError(next)
 }
 
-function readRecord(entry: RecordEntry, readers: readonly RecordReader[]): IncomingItem | IncomingEvidence {
+function readRecord(
+  entry: ExportRecordEntry,
+  readers: readonly ImportRecordReader[],
+): ItemToImport | VerificationFileCollector {
   const [read] = readers.flatMap((reader) => reader(entry) ?? [])
-  if (read === undefined) throw invalidExport(`the record ${entry.key.join('/')} does not belong in an export`)
+  if (read === undefined) throw invalidExportError(`the record ${entry.key.join('/')} does not belong in an export`)
   return read
 }
 
 /** @throws MirrorError `REQUEST_INVALID` */
-export function parseRecord<T>({ key, document }: RecordEntry, schema: z.ZodType<T>): T {
+export function parseExportRecord<T>({ key, document }: ExportRecordEntry, schema: z.ZodType<T>): T {
   const { success, data, error } = schema.safeParse(document)
   if (success) return data
-  throw invalidExport(`the record ${key.join('/')} cannot be read; is the export from a newer version?`, error)
+  throw invalidExportError(`the record ${key.join('/')} cannot be read; is the export from a newer version?`, error)
 }
 
-export function damagedArchive(
+export function damagedExportArchiveError(
   fields: ErrorFields['CHECKSUM_MISMATCH'],
   cause?: unknown,
 ): MirrorError<'CHECKSUM_MISMATCH'> {
@@ -110,6 +115,6 @@ export function damagedArchive(
   return new MirrorError('CHECKSUM_MISMATCH', message, fields, cause)
 }
 
-function missingArchiveError({ address, version }: IncomingItem): Error {
-  return invalidExport(`the archive of ${[address, version].filter(Boolean).join(' ')} does not follow its record`)
+function missingArchiveError({ address, version }: ItemToImport): Error {
+  return invalidExportError(`the archive of ${[address, version].filter(Boolean).join(' ')} does not follow its record`)
 }

@@ -1,24 +1,28 @@
-import type { Client } from '../../../terraform/protocol/client-configuration.ts'
-import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
-import { findKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
+import { detectItemKind, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { refusalOf } from '../warm/outcomes.ts'
-import { parseWantedVersion } from '../warm/wanted-version.ts'
-import type { AvailableVersions } from './available-versions.ts'
-import { CachedNeeds, type CachedNeedsParts, type EarlierChoices } from './cached-needs.ts'
-import { compareNeeds, type Finding, findWorkingPlatforms } from './compare-needs.ts'
+import { toJobItemFailure } from '../warm/outcomes.ts'
+import { parseRequestedVersion } from '../warm/wanted-version.ts'
+import type { AvailableVersionIndex } from './available-versions.ts'
+import {
+  CachedRequirementsReader,
+  type CachedRequirementsReaderParts,
+  type VersionsBeforeImport,
+} from './cached-needs.ts'
+import { compareModuleRequirements, findInstallablePlatforms, type TransferFinding } from './compare-needs.ts'
 
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
-export const LIMIT_REACHED = `the limit of ${CHECK_MS / 1000} seconds was reached`
+export const GAP_CHECK_TIMEOUT_MESSAGE = `the limit of ${CHECK_MS / 1000} seconds was reached`
 const MAX_PREVIOUS = 5
 /** Directories that no root calls. A `test` further down is often an environment. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests|testdata|fixtures|\.[^/]+)(?:\/|$)|^test(?:\/|$)/i
 
 /** Clients get `to` where they got one of `from`. Both are versions, or states of `ref`. */
-export interface Change {
+export interface ResolvedVersionChange {
   /** The full address of a provider or module, or the name of a repository. */
   readonly address: string
   /** A git ref, whose states are commits. Or a module version that follows a branch, whose states are digests. */
@@ -29,7 +33,7 @@ export interface Change {
 }
 
 /** Call this when the client starts to wait, so that the work before the checks counts toward the limit. */
-export function startCheckLimit(signal: AbortSignal): AbortSignal {
+export function startGapCheckTimeout(signal: AbortSignal): AbortSignal {
   return AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
 }
 
@@ -37,31 +41,38 @@ export function startCheckLimit(signal: AbortSignal): AbortSignal {
  * Finds the dependencies and platforms that are missing for a new version or commit, compared with the previous one.
  * Its signal comes from `startGapCheckTimeout`.
  */
-export class GapCheck {
-  readonly #parts: CachedNeedsParts
-  readonly #available: AvailableVersions
-  readonly #requirements: CachedNeeds
+export class TransferGapChecker {
+  readonly #parts: CachedRequirementsReaderParts
+  readonly #available: AvailableVersionIndex
+  readonly #requirements: CachedRequirementsReader
   readonly #signal: AbortSignal
-  readonly #earlier: EarlierChoices | undefined
+  readonly #earlier: VersionsBeforeImport | undefined
 
-  constructor(parts: CachedNeedsParts, available: AvailableVersions, signal: AbortSignal, earlier?: EarlierChoices) {
+  constructor(
+    parts: CachedRequirementsReaderParts,
+    available: AvailableVersionIndex,
+    signal: AbortSignal,
+    earlier?: VersionsBeforeImport,
+  ) {
     this.#parts = parts
     this.#earlier = earlier
     this.#available = available
     this.#signal = signal
-    this.#requirements = new CachedNeeds(parts, available, this.#signal)
+    this.#requirements = new CachedRequirementsReader(parts, available, this.#signal)
   }
 
   /** Never rejects. */
-  async check(change: Change): Promise<Finding[]> {
+  async check(change: ResolvedVersionChange): Promise<TransferFinding[]> {
     const { address, to } = change
     try {
-      if (change.ref === undefined && findKind(address) === 'provider') return this.#checkProvider(change)
+      if (change.ref === undefined && detectItemKind(address) === 'provider') return this.#checkProvider(change)
       this.#signal.throwIfAborted()
-      const found: Finding[] = []
+      const found: TransferFinding[] = []
       const { clients } = this.#available
       for (const directory of await this.#listDirectories(change)) {
-        for (const client of clients.size > 0 ? clients : [clientOfRegistry(this.#parts.defaultOrigin) ?? 'terraform'])
+        for (const client of clients.size > 0
+          ? clients
+          : [findClientByDefaultRegistry(this.#parts.defaultOrigin) ?? 'terraform'])
           found.push(...(await this.#checkCall(change, directory, client)))
       }
       // Many directories often lack the same item.
@@ -70,12 +81,12 @@ export class GapCheck {
     } catch (err) {
       const { aborted } = this.#signal
       if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
-      const cause = aborted ? LIMIT_REACHED : refusalOf(err).reason
-      return [{ kind: 'unchecked', reason: explainUnchecked(describe(change, to), cause) }]
+      const cause = aborted ? GAP_CHECK_TIMEOUT_MESSAGE : toJobItemFailure(err).reason
+      return [{ kind: 'unchecked', reason: formatGapCheckFailure(describe(change, to), cause) }]
     }
   }
 
-  #checkProvider({ address, from, to }: Change): Finding[] {
+  #checkProvider({ address, from, to }: ResolvedVersionChange): TransferFinding[] {
     const platformsOf = (...versions: string[]) => this.#available.platformsOf(address, versions as Version[])
     const lacking = [...platformsOf(...from.slice(0, MAX_PREVIOUS))].filter(
       (platform) => !platformsOf(to).has(platform),
@@ -88,7 +99,12 @@ export class GapCheck {
   }
 
   /** The directories that roots may call, and that can differ. Undefined stands for the submodules of a repository. */
-  async #listDirectories({ address, ref, from: [previous = ''], to }: Change): Promise<(string | undefined)[]> {
+  async #listDirectories({
+    address,
+    ref,
+    from: [previous = ''],
+    to,
+  }: ResolvedVersionChange): Promise<(string | undefined)[]> {
     const isCalled = (directory: string) => !SAMPLES.test(directory)
     if (!isRepositoryName(address)) {
       const id = { address: moduleAt(address), version: (ref ?? previous) as Version }
@@ -98,45 +114,49 @@ export class GapCheck {
     return [undefined, ...changed.filter(isCalled)]
   }
 
-  async #checkCall(change: Change, subfolder: string | undefined, client: Client): Promise<Finding[]> {
+  async #checkCall(
+    change: ResolvedVersionChange,
+    subfolder: string | undefined,
+    client: TerraformOrTofu,
+  ): Promise<TransferFinding[]> {
     const { address, ref, from, to } = change
-    const read = (at: string, earlier?: EarlierChoices) => {
+    const read = (at: string, earlier?: VersionsBeforeImport) => {
       const call = isRepositoryName(address)
-        ? { address: parseRepositoryName(address), source: address, ref: shortCommit(at), subfolder }
-        : { address: moduleAt(address), wanted: parseWantedVersion(ref ?? at, 'module'), subfolder }
+        ? { address: parseRepositoryName(address), source: address, ref: abbreviateCommit(at), subfolder }
+        : { address: moduleAt(address), wanted: parseRequestedVersion(ref ?? at, 'module'), subfolder }
       return this.#requirements.read(call, { client, state: at, earlier })
     }
-    const findings: Finding[] = []
+    const findings: TransferFinding[] = []
     // For each platform, the newest choice that works there counts.
     let remaining = this.#available.platforms.size > 0 ? [...this.#available.platforms] : ['linux_amd64']
     for (const previous of from.slice(0, MAX_PREVIOUS)) {
       if (remaining.length === 0) break
       const before = await read(previous, this.#earlier)
-      const platforms = findWorkingPlatforms(before, remaining, this.#available)
+      const platforms = findInstallablePlatforms(before, remaining, this.#available)
       if (platforms.length === 0) continue
       remaining = remaining.filter((platform) => !platforms.includes(platform))
       const after = await read(to)
       const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
-      const effect = ref === undefined ? `can replace ${previous}` : `replaces ${shortCommit(previous)}`
-      for (const each of compareNeeds({ before, after }, platforms, this.#available))
+      const effect = ref === undefined ? `can replace ${previous}` : `replaces ${abbreviateCommit(previous)}`
+      for (const each of compareModuleRequirements({ before, after }, platforms, this.#available))
         findings.push({ ...each, reason: `${subject} ${effect}, but ${each.reason}` })
     }
     return findings
   }
 }
 
-export function explainUnchecked(subject: string, cause = 'unknown error'): string {
+export function formatGapCheckFailure(subject: string, cause = 'unknown error'): string {
   return `${subject} could not be checked: ${cause}. Test your roots with warm --strict on the sealed mirror`
 }
 
-function describe({ address, ref }: Change, at: string): string {
-  return ref === undefined ? `${address} ${at}` : `${address} ${ref} at ${shortCommit(at)}`
+function describe({ address, ref }: ResolvedVersionChange, at: string): string {
+  return ref === undefined ? `${address} ${at}` : `${address} ${ref} at ${abbreviateCommit(at)}`
 }
 
 function moduleAt(address: string): ModuleAddress {
-  return parseFullAddress(address).address as ModuleAddress
+  return parseFullItemAddress(address).address as ModuleAddress
 }
 
-export function shortCommit(commit: string): string {
+export function abbreviateCommit(commit: string): string {
   return commit.slice(0, 12)
 }

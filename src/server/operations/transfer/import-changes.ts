@@ -1,10 +1,14 @@
-import { withPauses } from '../../../base/concurrency/pause.ts'
-import { findKind } from '../../../terraform/protocol/item-address.ts'
-import { comparePrecedence, coreOf, type Version } from '../../../terraform/protocol/versions/version.ts'
-import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
-import type { AvailableVersions } from './available-versions.ts'
-import type { Finding } from './compare-needs.ts'
-import { type GapCheck, shortCommit } from './gap-check.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
+import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
+import {
+  compareVersionPrecedence,
+  getVersionNumbers,
+  type Version,
+} from '../../../terraform/protocol/versions/version.ts'
+import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
+import type { AvailableVersionIndex } from './available-versions.ts'
+import type { TransferFinding } from './compare-needs.ts'
+import { abbreviateCommit, type TransferGapChecker } from './gap-check.ts'
 
 /** What clients get for one address. The maps have each ref with its commit, or each version. */
 interface States<After> {
@@ -15,33 +19,33 @@ interface States<After> {
 }
 
 /** A constraint that allows a new version chose the next lower one before, if it chose any. `after` is sorted. */
-export async function compareChoices(
+export async function checkImportedVersions(
   address: string,
   { before, beforeGaps, after }: States<readonly Version[]>,
-  check: GapCheck,
-): Promise<Finding[]> {
-  const findings: Finding[] = []
-  for await (const [index, to] of withPauses(after.entries())) {
+  check: TransferGapChecker,
+): Promise<TransferFinding[]> {
+  const findings: TransferFinding[] = []
+  for await (const [index, to] of withEventLoopYields(after.entries())) {
     if (before.size === 0 || before.has(to)) continue
     const lower = after.slice(0, index)
     const from = [...new Set([before, beforeGaps].flatMap((known) => lower.findLast((each) => known.has(each)) ?? []))]
     if (from.length === 0) continue
     // No lock file holds a module back, and it can break a root in other ways, such as by its `required_version`.
-    if (findKind(address) === 'module')
+    if (detectItemKind(address) === 'module')
       findings.push({ kind: 'notice', reason: `${address} ${to} can replace ${from[0]}` })
     findings.push(...(await check.check({ address, from, to })))
   }
   return findings
 }
 
-export async function compareRefs(
+export async function checkImportedRefs(
   address: string,
   { before, beforeGaps, after }: States<ReadonlyMap<string, string>>,
-  check: GapCheck,
-): Promise<Finding[]> {
+  check: TransferGapChecker,
+): Promise<TransferFinding[]> {
   // Without any refs, it was purged.
   const changed = [...before].filter(([ref, commit]) => after.size > 0 && after.get(ref) !== commit)
-  const findings: Finding[] = []
+  const findings: TransferFinding[] = []
   const checked = new Set<string>()
   for (const [ref, commit] of changed) {
     const to = after.get(ref)
@@ -54,10 +58,10 @@ export async function compareRefs(
     }
     const isChecked = checked.has(`${commit} ${to}`)
     checked.add(`${commit} ${to}`)
-    if (isChecked && ref === DEFAULT_REF) continue
+    if (isChecked && ref === DEFAULT_GIT_REF) continue
     findings.push({
       kind: 'notice',
-      reason: `${address} ${ref} moved from ${shortCommit(commit)} to ${shortCommit(to)}`,
+      reason: `${address} ${ref} moved from ${abbreviateCommit(commit)} to ${abbreviateCommit(to)}`,
     })
     const from = [...new Set([commit, beforeGaps.get(ref) ?? commit])]
     if (!isChecked) findings.push(...(await check.check({ address, ref, from, to })))
@@ -69,13 +73,17 @@ export async function compareRefs(
  * Reports a newer version that shadows a new package. That is not a gap: it breaks no root, and the package was usually
  * requested for a lock file.
  */
-export function explainShadowed(name: string, before: AvailableVersions, after: AvailableVersions): string[] {
+export function explainShadowedPackage(
+  name: string,
+  before: AvailableVersionIndex,
+  after: AvailableVersionIndex,
+): string[] {
   const [address = '', version, platform] = name.split(' ') as [string, Version, string?]
   if (platform === undefined || before.platformsOf(address, [version]).has(platform)) return []
   const versions = before.versionsOf(address)
-  const major = `${coreOf(version)[0]}.`
+  const major = `${getVersionNumbers(version)[0]}.`
   const likely = [versions.findLast((each) => each.startsWith(major)), versions.at(-1)]
-  const newest = likely.find((each) => each !== undefined && comparePrecedence(each, version) > 0)
+  const newest = likely.find((each) => each !== undefined && compareVersionPrecedence(each, version) > 0)
   if (newest === undefined || after.platformsOf(address, [newest]).has(platform)) return []
   return [`${address} ${newest} lacks ${platform}, so roots may need a lock file to get ${version}`]
 }

@@ -1,18 +1,23 @@
 import { z } from 'zod'
 import { type ImportedItem, TransferGap } from '../../../admin-api/transfer.ts'
-import { withPauses } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
-import { sha256 } from '../../store/digest.ts'
+import { sha256Hex } from '../../store/digest.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { addressOf } from '../activity/name-query.ts'
-import { isHere } from '../jobs/job-items.ts'
-import { refusalOf } from '../warm/outcomes.ts'
-import { AvailableVersions } from './available-versions.ts'
-import { explainUnchecked, GapCheck, startCheckLimit } from './gap-check.ts'
-import { compareChoices, compareRefs, explainShadowed } from './import-changes.ts'
-import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
+import { getAddressFromItemName } from '../activity/name-query.ts'
+import { isJobItemSuccessful } from '../jobs/job-items.ts'
+import { toJobItemFailure } from '../warm/outcomes.ts'
+import { AvailableVersionIndex } from './available-versions.ts'
+import { formatGapCheckFailure, startGapCheckTimeout, TransferGapChecker } from './gap-check.ts'
+import { checkImportedRefs, checkImportedVersions, explainShadowedPackage } from './import-changes.ts'
+import {
+  mergeTransferReports,
+  reportTransferFindings,
+  type TransferReport,
+  type TransferReportParts,
+} from './transfer-report.ts'
 
 const REVIEWS = 'import-reviews'
 
@@ -32,7 +37,7 @@ const Review = z.object({
 })
 type Review = z.infer<typeof Review>
 
-export interface ImportReviewParts extends TransferReportParts {
+export interface ImportImpactReporterParts extends TransferReportParts {
   /** The records of this instance. Everything below `import-reviews` belongs to this class. */
   readonly records: RecordStore
   /** The names of all items that clients can get without an origin. */
@@ -43,13 +48,13 @@ export interface ImportReviewParts extends TransferReportParts {
  * Reports what one import changes for clients. It stores the previous state first, so the next import also reports the
  * changes of an interrupted one.
  */
-export class ImportReview {
-  readonly #parts: ImportReviewParts
+export class ImportImpactReporter {
+  readonly #parts: ImportImpactReporterParts
   readonly #signal: AbortSignal
   readonly #reviews = new Map<string, Review>()
-  #before: Promise<{ names: string[]; available: AvailableVersions }> | undefined
+  #before: Promise<{ names: string[]; available: AvailableVersionIndex }> | undefined
 
-  constructor(parts: ImportReviewParts, signal: AbortSignal) {
+  constructor(parts: ImportImpactReporterParts, signal: AbortSignal) {
     this.#parts = parts
     this.#signal = signal
   }
@@ -74,22 +79,22 @@ export class ImportReview {
 
   /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
   async finish(items: readonly ImportedItem[]): Promise<TransferReport> {
-    const limit = startCheckLimit(this.#signal)
+    const limit = startGapCheckTimeout(this.#signal)
     try {
       const { names, available: before } = await this.#listBefore()
-      const imported = items.filter(isHere).map(({ item }) => item)
-      const available = new AvailableVersions([...names, ...imported], this.#parts.clientView())
+      const imported = items.filter(isJobItemSuccessful).map(({ item }) => item)
+      const available = new AvailableVersionIndex([...names, ...imported], this.#parts.clientView())
       const changes = (
-        await Array.fromAsync(withPauses(imported), (name) => explainShadowed(name, before, available))
+        await Array.fromAsync(withEventLoopYields(imported), (name) => explainShadowedPackage(name, before, available))
       ).flat()
-      return joinReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
+      return mergeTransferReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
-      return { changes: [], gaps: [{ reason: explainUnchecked('the changes', refusalOf(err).reason) }] }
+      return { changes: [], gaps: [{ reason: formatGapCheckFailure('the changes', toJobItemFailure(err).reason) }] }
     }
   }
 
-  async #compareAll(available: AvailableVersions, limit: AbortSignal): Promise<TransferReport[]> {
+  async #compareAll(available: AvailableVersionIndex, limit: AbortSignal): Promise<TransferReport[]> {
     const { records, wanted } = this.#parts
     for (const name of await records.children([REVIEWS])) {
       const stored = Review.safeParse(await records.get([REVIEWS, name])).data
@@ -98,7 +103,7 @@ export class ImportReview {
     const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
     const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
     const earlier = new Map(reviews.map(({ address, before }) => [address, new Map(before)]))
-    const check = new GapCheck(this.#parts, available, limit, earlier)
+    const check = new TransferGapChecker(this.#parts, available, limit, earlier)
     const reports: TransferReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {
@@ -107,9 +112,12 @@ export class ImportReview {
       const beforeGaps = (open.length > 0 && review.beforeGaps) || before
       const states = { before: new Map(before), beforeGaps: new Map(beforeGaps) }
       const findings = await (isRepositoryName(address) || address.includes(' ')
-        ? compareRefs(addressOf(address), { ...states, after: await this.#readRefs(review) }, check)
-        : compareChoices(address, { ...states, after: available.versionsOf(address) }, check))
-      const report = joinReports([{ changes: [], gaps: open }, reportFindings(findings, 'import', this.#parts)])
+        ? checkImportedRefs(getAddressFromItemName(address), { ...states, after: await this.#readRefs(review) }, check)
+        : checkImportedVersions(address, { ...states, after: available.versionsOf(address) }, check))
+      const report = mergeTransferReports([
+        { changes: [], gaps: open },
+        reportTransferFindings(findings, 'import', this.#parts),
+      ])
       reports.push(report)
       remaining.push({ address, beforeGaps, gaps: report.gaps.filter((gap) => gap.wanted) })
     }
@@ -140,11 +148,11 @@ export class ImportReview {
     await saving.catch((err: unknown) => log.warn({ address, err }, 'could not record what an import changes'))
   }
 
-  #listBefore(): Promise<{ names: string[]; available: AvailableVersions }> {
+  #listBefore(): Promise<{ names: string[]; available: AvailableVersionIndex }> {
     const { listAvailable, clientView } = this.#parts
     this.#before ??= listAvailable(this.#signal).then((names) => ({
       names,
-      available: new AvailableVersions(names, clientView()),
+      available: new AvailableVersionIndex(names, clientView()),
     }))
     return this.#before
   }
@@ -162,5 +170,5 @@ export class ImportReview {
 
 /** An address can be too long for the name of a record. */
 function keyOf(address: string): RecordKey {
-  return [REVIEWS, sha256(Buffer.from(address))]
+  return [REVIEWS, sha256Hex(Buffer.from(address))]
 }

@@ -1,17 +1,17 @@
 import type { ImportedItem } from '../../../admin-api/transfer.ts'
 import { isMirrorError } from '../../../base/errors.ts'
-import { type ItemVersion, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { View } from '../../mirror/view.ts'
-import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.ts'
-import type { Kinds } from '../kinds/kind.ts'
-import { startBundleImport } from '../repositories/bundle-record.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { type ExportEntry, invalidExportError } from '../../store/directory-entry.ts'
+import type { OperationsByKind } from '../kinds/kind.ts'
+import { startGitBundleImport } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import { refusalOf } from '../warm/outcomes.ts'
-import { toItems } from './exported-item.ts'
+import { toJobItemFailure } from '../warm/outcomes.ts'
+import { parseExportEntries } from './exported-item.ts'
 
-export interface ImportParts {
-  readonly kinds: Kinds
+export interface CacheImporterParts {
+  readonly kinds: OperationsByKind
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
   /** Records the time from which a version's age counts. */
@@ -28,7 +28,7 @@ export interface ImportParts {
    * The inverse of the exporter's `pack`.
    * @throws MirrorError `REQUEST_INVALID`, or any error from `archive`
    */
-  readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<DirectoryEntry>
+  readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<ExportEntry>
 }
 
 /** Longer than any valid address, version and platform. */
@@ -38,10 +38,10 @@ const UNDATED =
 const ACCEPT_CHANGE = '. To accept the change, purge this version with --forget and import it again'
 
 /** Imports what another mirror has exported. The same rules apply as to a response of an origin. Contacts no origin. */
-export class Import {
-  readonly #parts: ImportParts
+export class CacheImporter {
+  readonly #parts: CacheImporterParts
 
-  constructor(parts: ImportParts) {
+  constructor(parts: CacheImporterParts) {
     this.#parts = parts
   }
 
@@ -50,21 +50,25 @@ export class Import {
    * @throws MirrorError `REQUEST_INVALID` if `archive` is damaged, truncated or not an export, any error from
    *   `archive`, or the reason of `signal`
    */
-  async importArchive(view: View, archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<ImportedItem[]> {
+  async importArchive(
+    view: CallerView,
+    archive: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+  ): Promise<ImportedItem[]> {
     const imported: ImportedItem[] = []
     const { kinds, repositories, unpack } = this.#parts
     const readers = [
       ...Object.values(kinds).map((kind) => kind.startImport(view, signal)),
-      startBundleImport(repositories),
+      startGitBundleImport(repositories),
     ]
-    for await (const item of toItems(unpack(archive), readers)) {
+    for await (const item of parseExportEntries(unpack(archive), readers)) {
       signal.throwIfAborted()
       const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
       if (name.length > MAX_NAME_LENGTH)
-        throw invalidExport(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
+        throw invalidExportError(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
       try {
         const { address, version } = item
-        const id = version && { ...parseFullAddress(address), version }
+        const id = version && { ...parseFullItemAddress(address), version }
         if (id !== undefined) {
           await this.#parts.beforeVersion?.(id)
           await this.#parts.fleet?.exchange(id)
@@ -78,7 +82,7 @@ export class Import {
       } catch (error) {
         // Anything else is an error of the archive's stream, or a bug.
         if (!isMirrorError(error)) throw error
-        const failure = refusalOf(error)
+        const failure = toJobItemFailure(error)
         // `refresh --accept` needs the origin. The error of a repository has its own advice.
         const advice = error.is('RELEASE_CHANGED') && item.version !== undefined ? ACCEPT_CHANGE : ''
         imported.push({ item: name, ...failure, reason: `${failure.reason}${advice}` })

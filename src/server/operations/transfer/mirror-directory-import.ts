@@ -1,34 +1,34 @@
 import { basename } from 'node:path/posix'
 import type { ImportedItem } from '../../../admin-api/transfer.ts'
-import { isMirrorError, isNotFound, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundError, MirrorError } from '../../../base/errors.ts'
 import type { TarEntry } from '../../../base/files/tar.ts'
 import type { LockedProvider, readLockFile } from '../../../terraform/hcl/lock-file.ts'
-import { mirrorFileName, parseMirrorFolderPath } from '../../../terraform/protocol/mirror-folder.ts'
-import { assertSha256, type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
+import { formatProviderZipName, parseMirrorDirectoryPath } from '../../../terraform/protocol/mirror-folder.ts'
+import { assertSha256, type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import { originCall } from '../../mirror/call.ts'
-import type { Archives } from '../../mirror/providers/archives.ts'
-import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
-import type { Releases } from '../../mirror/providers/releases.ts'
-import { assertOriginAllowed, type View } from '../../mirror/view.ts'
-import type { BlobHolds } from '../../store/blob-holds.ts'
-import { type BlobStore, isIntact } from '../../store/blob-store.ts'
-import { describeRejection, findRejection } from '../warm/lock-comparison.ts'
-import { refusalOf } from '../warm/outcomes.ts'
-import type { ImportParts } from './import.ts'
+import { createCancelableContext } from '../../mirror/call.ts'
+import type { ArchiveCache } from '../../mirror/providers/archives.ts'
+import type { PackageHashCache } from '../../mirror/providers/package-hashes.ts'
+import type { ReleaseCache } from '../../mirror/providers/releases.ts'
+import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
+import { type BlobStore, isBlobIntact } from '../../store/blob-store.ts'
+import { describeLockFileMismatch, findLockFileMismatch } from '../warm/lock-comparison.ts'
+import { toJobItemFailure } from '../warm/outcomes.ts'
+import type { CacheImporterParts } from './import.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
 const MAX_LOCK_FILE_BYTES = 1_000_000
 
-export interface MirrorDirectoryImportParts {
-  readonly releases: Releases
-  readonly archives: Archives
-  readonly hashes: Pick<PackageHashes, 'get'>
+export interface MirrorDirectoryImporterParts {
+  readonly releases: ReleaseCache
+  readonly archives: ArchiveCache
+  readonly hashes: Pick<PackageHashCache, 'get'>
   readonly blobs: BlobStore
-  readonly holds: BlobHolds
+  readonly holds: BlobHoldTracker
   readonly readLockFile: typeof readLockFile
-  readonly beforeVersion?: ImportParts['beforeVersion']
+  readonly beforeVersion?: CacheImporterParts['beforeVersion']
   /** Larger archives are rejected. */
   readonly maxArchiveBytes: number
 }
@@ -37,10 +37,10 @@ export interface MirrorDirectoryImportParts {
  * Imports directories written by `terraform providers mirror`. They are untrusted, so each archive must match the
  * published checksum, from the origin or an earlier import. If neither is available, it must match a lock file.
  */
-export class MirrorDirectoryImport {
-  readonly #parts: MirrorDirectoryImportParts
+export class MirrorDirectoryImporter {
+  readonly #parts: MirrorDirectoryImporterParts
 
-  constructor(parts: MirrorDirectoryImportParts) {
+  constructor(parts: MirrorDirectoryImporterParts) {
     this.#parts = parts
   }
 
@@ -48,7 +48,7 @@ export class MirrorDirectoryImport {
    * Imports the archives one by one. A lock file applies to the archives after it. All other files are ignored.
    * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file, any error from `files`, or the reason of `signal`
    */
-  async importFiles(view: View, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
+  async importFiles(view: CallerView, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
     const imported: ImportedItem[] = []
     const locked: LockedProvider[] = []
     for await (const file of files) {
@@ -56,7 +56,7 @@ export class MirrorDirectoryImport {
       if (file.isFile && basename(file.name) === LOCK_FILE) {
         locked.push(...(await this.#parts.readLockFile(await readText(file), file.name)))
       }
-      const archive = file.isFile ? parseMirrorFolderPath(file.name) : undefined
+      const archive = file.isFile ? parseMirrorDirectoryPath(file.name) : undefined
       if (archive === undefined) continue
       const item = formatPackageName(archive)
       try {
@@ -65,7 +65,7 @@ export class MirrorDirectoryImport {
       } catch (error) {
         signal.throwIfAborted()
         if (!isMirrorError(error) || error.is('REQUEST_INVALID')) throw error
-        imported.push({ item, ...refusalOf(error) })
+        imported.push({ item, ...toJobItemFailure(error) })
       }
     }
     return imported
@@ -77,7 +77,7 @@ export class MirrorDirectoryImport {
   ): Promise<'done' | 'held'> {
     const { archives, blobs, holds, maxArchiveBytes } = this.#parts
     const cached = await archives.findShared(id)
-    if (cached !== undefined && (await isIntact(blobs, cached.digest))) return 'held'
+    if (cached !== undefined && (await isBlobIntact(blobs, cached.digest))) return 'held'
     if (file.size > maxArchiveBytes) throw tooLarge(id, maxArchiveBytes)
     await using incoming = await blobs.create()
     await incoming.expect(file.size)
@@ -101,7 +101,7 @@ export class MirrorDirectoryImport {
   ): Promise<void> {
     const { releases, beforeVersion } = this.#parts
     await beforeVersion?.({ kind: 'provider', ...id })
-    const published = await releases.getPackage(id, originCall(signal)).catch((error: unknown) => {
+    const published = await releases.getPackage(id, createCancelableContext(signal)).catch((error: unknown) => {
       signal.throwIfAborted()
       if (!isMirrorError(error) || !isChecksumUnavailable(error)) throw error
       return error
@@ -112,7 +112,7 @@ export class MirrorDirectoryImport {
       return
     }
     await this.#compareWithLocks(id, digest, { locked, cause: published })
-    await releases.acceptFromLockFile(id, { digest, filename: mirrorFileName(id) })
+    await releases.acceptFromLockFile(id, { digest, filename: formatProviderZipName(id) })
   }
 
   async #compareWithLocks(
@@ -127,23 +127,23 @@ export class MirrorDirectoryImport {
     const name = formatPackageName(id)
     if (locks.length === 0) throw unverifiableError(id, cause)
     const hashAll = async (): Promise<PackageHash[]> => [
-      zipHash(digest),
+      toZhHash(digest),
       ...(await this.#parts.hashes.get(digest, name)),
     ]
-    const rejection = await findRejection(locks, digest, hashAll)
+    const rejection = await findLockFileMismatch(locks, digest, hashAll)
     if (rejection === undefined) return
     const expected = locks.flatMap(({ hashes }) => hashes).join(' ')
-    const fields = { filename: mirrorFileName(id), expected, actual: digest }
+    const fields = { filename: formatProviderZipName(id), expected, actual: digest }
     throw new MirrorError(
       'CHECKSUM_MISMATCH',
-      `${describeRejection(rejection)}; if the lock file lacks this platform, add it with "terraform providers lock -platform=…"`,
+      `${describeLockFileMismatch(rejection)}; if the lock file lacks this platform, add it with "terraform providers lock -platform=…"`,
       fields,
     )
   }
 }
 
 /** The error for a tar that cannot be read to its end. */
-export function damagedTar(cause: unknown): MirrorError<'REQUEST_INVALID'> {
+export function damagedTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> {
   const problem = 'the tar of the directory is damaged or incomplete'
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
@@ -151,7 +151,7 @@ export function damagedTar(cause: unknown): MirrorError<'REQUEST_INVALID'> {
 /** True if the published checksum cannot be obtained now. A rejected release does not count: it fails the import. */
 function isChecksumUnavailable(error: MirrorError): boolean {
   return (
-    isNotFound(error) ||
+    isNotFoundError(error) ||
     error.is('NOT_CACHED', 'NO_PROVIDER_SERVICE') ||
     error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_TIMEOUT', 'UPSTREAM_STATUS', 'UPSTREAM_RATE_LIMITED')
   )
@@ -168,13 +168,13 @@ async function readText({ name, size, content }: TarEntry): Promise<string> {
 }
 
 function checksumMismatchError(id: PackageId, actual: Sha256, expected: string): MirrorError<'CHECKSUM_MISMATCH'> {
-  const filename = mirrorFileName(id)
+  const filename = formatProviderZipName(id)
   const message = `${filename} is not the published archive: it has SHA-256 ${actual}, but ${expected} is published; delete it and run "providers mirror" again`
   return new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected, actual })
 }
 
 function unverifiableError(id: PackageId, cause: MirrorError): MirrorError<'CHECKSUM_MISSING'> {
-  const filename = mirrorFileName(id)
+  const filename = formatProviderZipName(id)
   const remedy = `pass a lock file that has this version (--lock-file), import while the origin is reachable, or import the output of "terramirror export" from another mirror`
   const message = `cannot verify that ${filename} is the published archive (${cause.message}); ${remedy}`
   return new MirrorError('CHECKSUM_MISSING', message, { filename }, cause)

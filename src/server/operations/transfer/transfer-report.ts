@@ -1,8 +1,8 @@
 import type { TransferGap } from '../../../admin-api/transfer.ts'
-import type { View } from '../../mirror/view.ts'
-import type { Wanted } from '../wanted/wanted.ts'
-import type { CachedNeedsParts } from './cached-needs.ts'
-import type { Finding } from './compare-needs.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { WantedListTracker } from '../wanted/wanted.ts'
+import type { CachedRequirementsReaderParts } from './cached-needs.ts'
+import type { TransferFinding } from './compare-needs.ts'
 
 /** What a transfer changes for clients. */
 export interface TransferReport {
@@ -11,15 +11,15 @@ export interface TransferReport {
   readonly gaps: TransferGap[]
 }
 
-export interface TransferReportParts extends CachedNeedsParts {
-  readonly wanted: Pick<Wanted, 'add' | 'list'>
+export interface TransferReportParts extends CachedRequirementsReaderParts {
+  readonly wanted: Pick<WantedListTracker, 'add' | 'list'>
   /** What clients see under the current global policy. */
-  readonly clientView: () => View | undefined
+  readonly clientView: () => CallerView | undefined
 }
 
 /** Also adds the missing items to the wanted list, attributed to `caller`. */
-export function reportFindings(
-  findings: readonly Finding[],
+export function reportTransferFindings(
+  findings: readonly TransferFinding[],
   caller: 'export' | 'import',
   { wanted, clientView, view }: TransferReportParts,
 ): TransferReport {
@@ -33,7 +33,7 @@ export function reportFindings(
 }
 
 /** Leaves out repeated sentences. */
-export function joinReports(reports: readonly TransferReport[]): TransferReport {
+export function mergeTransferReports(reports: readonly TransferReport[]): TransferReport {
   return {
     changes: [...new Set(reports.flatMap(({ changes }) => changes))],
     gaps: [...new Map(reports.flatMap(({ gaps }) => gaps).map((gap) => [gap.reason, gap])).values()],

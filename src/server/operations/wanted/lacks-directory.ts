@@ -6,9 +6,9 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 /** Any client can start a check, which keeps all file names of a commit in memory. */
 const checks = new ConcurrencyLimit(2)
 
-export type RepositoryFiles = Pick<RepositoryOperations, 'findCachedCommit' | 'openFiles' | 'releaseTags'>
+export type RepositoryFileReader = Pick<RepositoryOperations, 'findCachedCommit' | 'openFiles' | 'releaseTags'>
 
-export interface GitCall {
+export interface GitModuleCall {
   readonly address: RepositoryAddress
   readonly ref: string
   readonly directory?: string | undefined
@@ -18,9 +18,9 @@ export interface GitCall {
  * Whether a cached ref lacks a directory that a newer copy could have. Commits and release tags do not change.
  * @throws the same errors as `openFiles`
  */
-export async function lacksDirectory(
-  files: RepositoryFiles | undefined,
-  { address, ref, directory }: GitCall,
+export async function cachedRefLacksDirectory(
+  files: RepositoryFileReader | undefined,
+  { address, ref, directory }: GitModuleCall,
   signal: AbortSignal,
 ): Promise<boolean> {
   if (files === undefined || directory === undefined || isFullCommitId(ref)) return false

@@ -1,15 +1,15 @@
 import { z } from 'zod'
-import { findKind } from '../../../terraform/protocol/item-address.ts'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { formatModuleLine } from '../../../terraform/protocol/warm-source.ts'
+import { formatWarmListModuleLine } from '../../../terraform/protocol/warm-source.ts'
 
 const RETENTION_MS = 90 * 86_400_000
 const MAX_PER_PROJECT = 200
-export const MAX_WANTS = 2_000
+export const MAX_WANTED_LIST_ENTRIES = 2_000
 
 /** Something that one caller needed, and that the mirror did not have. */
-export const Want = z.object({
+export const WantedListEntry = z.object({
   /** The full address of a provider, module or program, or the name of a repository. */
   address: z.string(),
   /**
@@ -27,20 +27,28 @@ export const Want = z.object({
   /** Milliseconds since 1970. */
   lastAt: z.number().min(0).max(8.64e15),
 })
-export type Want = z.infer<typeof Want>
+export type WantedListEntry = z.infer<typeof WantedListEntry>
 
 /** The wanted list as it is stored. */
-export const WantedRecord = z.object({ wants: z.array(Want) })
-export type WantedRecord = z.infer<typeof WantedRecord>
+export const StoredWantedList = z.object({ wants: z.array(WantedListEntry) })
+export type StoredWantedList = z.infer<typeof StoredWantedList>
 
 /** The line for `warm --from-file`. */
-export function formatWant({ address, version, isVague, platform, directory }: Want): string {
-  if (isRepositoryName(address)) return formatModuleLine(address, directory, isVague ? undefined : version)
-  if (findKind(address) === 'module') return formatModuleLine(address, directory, version)
-  return [findProgram(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
+export function formatWantedListLine({ address, version, isVague, platform, directory }: WantedListEntry): string {
+  if (isRepositoryName(address)) return formatWarmListModuleLine(address, directory, isVague ? undefined : version)
+  if (detectItemKind(address) === 'module') return formatWarmListModuleLine(address, directory, version)
+  return [findProgramByAddress(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
 }
 
-export function keyOf({ address, version, platform, directory, isVague, caller, project }: Want): string {
+export function getWantedEntryKey({
+  address,
+  version,
+  platform,
+  directory,
+  isVague,
+  caller,
+  project,
+}: WantedListEntry): string {
   return JSON.stringify([address, version, platform, directory, isVague, caller, project])
 }
 
@@ -48,18 +56,18 @@ export function keyOf({ address, version, platform, directory, isVague, caller, 
  * Removes duplicates and old entries, and applies the limits. Entries are taken newest first, round-robin by caller and
  * by project within a caller. So the caller with the most entries loses its oldest ones.
  */
-export function mergeWants(wants: readonly Want[], now: number): Want[] {
+export function mergeWantedEntries(wants: readonly WantedListEntry[], now: number): WantedListEntry[] {
   const newestFirst = wants.filter(({ lastAt }) => now - lastAt < RETENTION_MS).sort((a, b) => b.lastAt - a.lastAt)
-  const distinct = [...Map.groupBy(newestFirst, keyOf).values()].flatMap((same) => same.slice(0, 1))
+  const distinct = [...Map.groupBy(newestFirst, getWantedEntryKey).values()].flatMap((same) => same.slice(0, 1))
   const ofCallers = [...Map.groupBy(distinct, ({ caller }) => caller).values()].map((ofCaller) =>
     interleave(
       [...Map.groupBy(ofCaller, ({ project }) => project).values()].map((all) => all.slice(0, MAX_PER_PROJECT)),
     ),
   )
-  return interleave(ofCallers).slice(0, MAX_WANTS)
+  return interleave(ofCallers).slice(0, MAX_WANTED_LIST_ENTRIES)
 }
 
-function interleave(groups: readonly (readonly Want[])[]): Want[] {
+function interleave(groups: readonly (readonly WantedListEntry[])[]): WantedListEntry[] {
   return groups
     .flatMap((group) => group.map((want, turn) => ({ want, turn })))
     .sort((a, b) => a.turn - b.turn)

@@ -1,20 +1,26 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import type { WantedItem } from '../../../admin-api/wanted.ts'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
-import { unlessInvalid } from '../../../base/errors.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
+import { parseOrUndefined } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
+import { ITEM_ADDRESS_SYNTAX, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import {
   formatVersionConstraint,
-  lowestMatching,
-  satisfies,
+  lowestPossibleVersion,
+  satisfiesConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { DEFAULT_REF, findListableDirectory } from '../../../terraform/protocol/warm-source.ts'
-import type { View } from '../../mirror/view.ts'
-import { addressOf } from '../activity/name-query.ts'
-import { LATEST, parseWantedVersion } from '../warm/wanted-version.ts'
-import { formatWant, keyOf, MAX_WANTS, mergeWants, type Want } from './want.ts'
+import { asWarmListSubdirectory, DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { getAddressFromItemName } from '../activity/name-query.ts'
+import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../warm/wanted-version.ts'
+import {
+  formatWantedListLine,
+  getWantedEntryKey,
+  MAX_WANTED_LIST_ENTRIES,
+  mergeWantedEntries,
+  type WantedListEntry,
+} from './want.ts'
 
 const SAVE_AFTER_MS = 10_000
 /** `warm` rejects a whole list if one source or version is longer than 512 characters. */
@@ -26,32 +32,34 @@ const PSEUDONYM = '#'
  * Applies a change to the stored list, and returns the result. `change` may be called more than once, and returns
  * undefined for no change.
  */
-export type WantedStore = (change: (entries: readonly Want[]) => Want[] | undefined) => Promise<readonly Want[]>
+export type WantedListStore = (
+  change: (entries: readonly WantedListEntry[]) => WantedListEntry[] | undefined,
+) => Promise<readonly WantedListEntry[]>
 
-export interface WantedParts {
-  readonly store: WantedStore
+export interface WantedListTrackerParts {
+  readonly store: WantedListStore
   /** The names of all cached items and repositories; in a fleet, of the bucket. */
   readonly listCached: (signal: AbortSignal) => Promise<Iterable<string>>
   /** Whether a cached repository has the ref and the directory of an entry. */
-  readonly hasCall: (repository: string, entry: Want, signal: AbortSignal) => Promise<boolean>
+  readonly hasCall: (repository: string, entry: WantedListEntry, signal: AbortSignal) => Promise<boolean>
   readonly isInHouse: (address: string) => boolean
   /** What the global policy allows now. */
-  readonly clientView: () => View | undefined
+  readonly clientView: () => CallerView | undefined
   readonly recordsCallers: boolean
   readonly now: () => number
   readonly log: Log
 }
 
 /** The list of what callers needed and the mirror lacked. A crash loses the last ten seconds. */
-export class Wanted {
-  readonly #parts: WantedParts
-  readonly #serial = new SerialByKey()
+export class WantedListTracker {
+  readonly #parts: WantedListTrackerParts
+  readonly #serial = new KeyedMutex()
   readonly #pseudonymKey = randomBytes(32)
-  #pending: Want[] = []
+  #pending: WantedListEntry[] = []
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
 
-  constructor(parts: WantedParts) {
+  constructor(parts: WantedListTrackerParts) {
     this.#parts = parts
     // Names that were recorded earlier must not stay on disk.
     if (!parts.recordsCallers) void this.#save()
@@ -63,20 +71,21 @@ export class Wanted {
    * `latest`.
    */
   add(
-    view: View,
-    request: Omit<Want, 'version' | 'isVague' | 'lastAt'> & { version: string | undefined },
+    view: CallerView,
+    request: Omit<WantedListEntry, 'version' | 'isVague' | 'lastAt'> & { version: string | undefined },
   ): string | undefined {
     const { isInHouse, now } = this.#parts
     const { address } = request
-    const directory = findListableDirectory(request.directory)
-    const named = request.version ?? (directory && (isRepositoryName(address) ? DEFAULT_REF : LATEST.text))
-    const version = findAllowedVersion(view, address, named ?? LATEST.text)
+    const directory = asWarmListSubdirectory(request.directory)
+    const named =
+      request.version ?? (directory && (isRepositoryName(address) ? DEFAULT_GIT_REF : LATEST_STABLE_VERSION.text))
+    const version = findAllowedVersion(view, address, named ?? LATEST_STABLE_VERSION.text)
     if (version === undefined || isInHouse(address)) return undefined
     const entry = { ...request, version, directory, isVague: named === undefined, lastAt: now() }
-    const line = formatWant(entry)
+    const line = formatWantedListLine(entry)
     if (line.length > MAX_LINE_LENGTH) return undefined
     this.#pending.push(entry)
-    if (this.#pending.length > 2 * MAX_WANTS) this.#pending = mergeWants(this.#pending, now())
+    if (this.#pending.length > 2 * MAX_WANTED_LIST_ENTRIES) this.#pending = mergeWantedEntries(this.#pending, now())
     this.#saveSoon()
     return line
   }
@@ -86,19 +95,19 @@ export class Wanted {
     const { clientView, now } = this.#parts
     const all = await this.#read()
     const view = clientView()
-    const valid = mergeWants(
+    const valid = mergeWantedEntries(
       all.map((entry) => this.#pseudonymize(entry)),
       now(),
     ).filter(({ address, version }) => findAllowedVersion(view, address, version) !== undefined)
     const arrived = await this.#findArrived(valid, signal)
     // The list can be read on a full disk.
-    await this.#save((entry) => arrived.has(keyOf(entry)))
-    const allowed = valid.filter((entry) => !arrived.has(keyOf(entry)))
+    await this.#save((entry) => arrived.has(getWantedEntryKey(entry)))
+    const allowed = valid.filter((entry) => !arrived.has(getWantedEntryKey(entry)))
     const byAddress = Map.groupBy(allowed, ({ address }) => address)
     const precise = allowed.filter(
       (entry) => !byAddress.get(entry.address)?.some((other) => isMoreSpecific(other, entry)),
     )
-    return Array.from(Map.groupBy(precise, formatWant), ([line, entries]) => ({
+    return Array.from(Map.groupBy(precise, formatWantedListLine), ([line, entries]) => ({
       line,
       callers: [...new Set(entries.map(({ caller, project }) => project || caller))].filter(isName).sort(),
       lastRequestedAt: new Date(Math.max(...entries.map(({ lastAt }) => lastAt))).toISOString(),
@@ -109,11 +118,12 @@ export class Wanted {
   async clear(lines?: readonly string[]): Promise<void> {
     if (lines === undefined) return await this.#update(() => true)
     const named = new Set(lines)
-    const listed = (await this.#read()).filter((entry) => named.has(formatWant(entry)))
+    const listed = (await this.#read()).filter((entry) => named.has(formatWantedListLine(entry)))
     const byAddress = Map.groupBy(listed, ({ address }) => address)
     await this.#update(
       (entry) =>
-        named.has(formatWant(entry)) || !!byAddress.get(entry.address)?.some((other) => isMoreSpecific(other, entry)),
+        named.has(formatWantedListLine(entry)) ||
+        !!byAddress.get(entry.address)?.some((other) => isMoreSpecific(other, entry)),
     )
   }
 
@@ -124,7 +134,7 @@ export class Wanted {
     await (this.#pending.length > 0 ? this.#save() : this.#serial.run('', async () => undefined))
   }
 
-  #read(): Promise<Want[]> {
+  #read(): Promise<WantedListEntry[]> {
     return this.#serial.run('', async () => [...(await this.#parts.store(() => undefined)), ...this.#pending])
   }
 
@@ -133,7 +143,7 @@ export class Wanted {
   }
 
   /** After a failure, the entries stay in memory for the next save. */
-  async #save(shouldRemove = (_: Want) => false): Promise<void> {
+  async #save(shouldRemove = (_: WantedListEntry) => false): Promise<void> {
     clearTimeout(this.#timer)
     this.#timer = undefined
     await this.#update(shouldRemove).catch((err: unknown) => {
@@ -143,35 +153,35 @@ export class Wanted {
   }
 
   /** Returns the keys of the entries that are now cached. */
-  async #findArrived(entries: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
+  async #findArrived(entries: readonly WantedListEntry[], signal: AbortSignal): Promise<Set<string>> {
     const { listCached, hasCall } = this.#parts
-    const cached = Map.groupBy(await listCached(signal), (name) => addressKey(addressOf(name)))
+    const cached = Map.groupBy(await listCached(signal), (name) => addressKey(getAddressFromItemName(name)))
     const arrived = new Set<string>()
-    for (const same of Map.groupBy(entries, formatWant).values()) {
-      const [entry] = same as [Want]
+    for (const same of Map.groupBy(entries, formatWantedListLine).values()) {
+      const [entry] = same as [WantedListEntry]
       const { address } = entry
       const names = cached.get(addressKey(address))
       if (names === undefined) continue
       const isThere = isRepositoryName(address)
         ? entry.isVague || (await hasCall(names[0] ?? address, entry, signal))
         : hasVersion(entry, names)
-      if (isThere) for (const each of same) arrived.add(keyOf(each))
+      if (isThere) for (const each of same) arrived.add(getWantedEntryKey(each))
     }
     return arrived
   }
 
-  #update(shouldRemove: (entry: Want) => boolean): Promise<void> {
+  #update(shouldRemove: (entry: WantedListEntry) => boolean): Promise<void> {
     const { store, now } = this.#parts
     return this.#serial.run('', async () => {
       const added = new Set(this.#pending)
       await store((stored) => {
         const all = [...stored, ...added].map((entry) => this.#pseudonymize(entry))
-        const merged = mergeWants(
+        const merged = mergeWantedEntries(
           all.filter((entry) => !shouldRemove(entry)),
           now(),
         )
-        const before = new Set(stored.map(keyOf))
-        const isSame = merged.length === stored.length && merged.every((entry) => before.has(keyOf(entry)))
+        const before = new Set(stored.map(getWantedEntryKey))
+        const isSame = merged.length === stored.length && merged.every((entry) => before.has(getWantedEntryKey(entry)))
         return added.size === 0 && isSame ? undefined : merged
       })
       this.#pending = this.#pending.filter((entry) => !added.has(entry))
@@ -179,7 +189,7 @@ export class Wanted {
   }
 
   /** The limits must tell callers apart even if their names are not recorded. */
-  #pseudonymize(entry: Want): Want {
+  #pseudonymize(entry: WantedListEntry): WantedListEntry {
     if (this.#parts.recordsCallers) return entry
     const hide = (text: string): string =>
       isName(text) ? PSEUDONYM + createHmac('sha256', this.#pseudonymKey).update(text).digest('hex').slice(0, 16) : text
@@ -192,14 +202,14 @@ function isName(text: string): boolean {
 }
 
 /** The part of a constraint that a view allows, in canonical form. Undefined if it is empty or invalid. */
-function findAllowedVersion(view: View | undefined, address: string, version: string): string | undefined {
+function findAllowedVersion(view: CallerView | undefined, address: string, version: string): string | undefined {
   if (isRepositoryName(address)) return version
-  return unlessInvalid(() => {
-    const item = parseFullAddress(address)
-    const { constraint } = parseWantedVersion(version, item.kind)
-    if (lowestMatching(constraint) === undefined) return undefined
+  return parseOrUndefined(() => {
+    const item = parseFullItemAddress(address)
+    const { constraint } = parseRequestedVersion(version, item.kind)
+    if (lowestPossibleVersion(constraint) === undefined) return undefined
     const allowed = view?.filter ? view.filter.narrowConstraint(item, constraint) : constraint
-    return allowed && (formatVersionConstraint(allowed) || LATEST.text)
+    return allowed && (formatVersionConstraint(allowed) || LATEST_STABLE_VERSION.text)
   })
 }
 
@@ -209,17 +219,19 @@ function addressKey(address: string): string {
 }
 
 /** `names` are the cached items of the same address. */
-function hasVersion({ address, version, platform }: Want, names: readonly string[]): boolean {
-  const { kind } = parseFullAddress(address)
-  const { constraint } = parseWantedVersion(version, kind)
+function hasVersion({ address, version, platform }: WantedListEntry, names: readonly string[]): boolean {
+  const { kind } = parseFullItemAddress(address)
+  const { constraint } = parseRequestedVersion(version, kind)
   return names.some((name) => {
     const [, text = '', cachedPlatform] = name.split(' ')
-    const cached = SYNTAX[kind].parseVersion(text)
-    return cached !== undefined && satisfies(cached, constraint) && (platform ?? cachedPlatform) === cachedPlatform
+    const cached = ITEM_ADDRESS_SYNTAX[kind].parseVersion(text)
+    return (
+      cached !== undefined && satisfiesConstraint(cached, constraint) && (platform ?? cachedPlatform) === cachedPlatform
+    )
   })
 }
 
 /** A client requests the list, then the version, then the platform, and `exec` reports all three at once. */
-function isMoreSpecific(a: Want, b: Want): boolean {
+function isMoreSpecific(a: WantedListEntry, b: WantedListEntry): boolean {
   return b.isVague ? !a.isVague : a.version === b.version && a.platform !== undefined && b.platform === undefined
 }

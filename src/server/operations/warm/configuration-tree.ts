@@ -1,18 +1,18 @@
 import { posix } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { kindOfFile, selectFiles } from '../../../terraform/hcl/file-names.ts'
-import { addLocked } from '../../../terraform/hcl/module-needs.ts'
-import { type Reading, startReading } from '../../../terraform/hcl/needs.ts'
-import { findSharedParents, readRoot } from '../../../terraform/hcl/root-needs.ts'
-import { filesInMemory, joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
-import type { Client } from '../../../terraform/protocol/client-configuration.ts'
-import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
+import { getTerraformFileKind, selectFilesForClient } from '../../../terraform/hcl/file-names.ts'
+import { addLockedProviders } from '../../../terraform/hcl/module-needs.ts'
+import { type RequirementScan, startRequirementScan } from '../../../terraform/hcl/needs.ts'
+import { findIncludeOnlyDirectories, scanRootRequirements } from '../../../terraform/hcl/root-needs.ts'
+import { createInMemoryFiles, getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { CallTree, Lock } from './wanted-items.ts'
-import { clientsOf, type WarmRequest } from './warm-request.ts'
+import type { LocatedLockEntry, ModuleCallTree } from './wanted-items.ts'
+import { getRequestedClients, type WarmJobRequest } from './warm-request.ts'
 
 /** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */
-const BOTH_CLIENTS: readonly Client[] = ['tofu', 'terraform']
+const BOTH_CLIENTS: readonly TerraformOrTofu[] = ['tofu', 'terraform']
 
 /**
  * Reads a request's configurations, as one tree for each root and each client that uses it. `locked` comes from lock
@@ -20,34 +20,41 @@ const BOTH_CLIENTS: readonly Client[] = ['tofu', 'terraform']
  * @throws MirrorError `REQUEST_INVALID` for an invalid path, or `CONFIGURATION_FILE_INVALID` if the only root has a
  *   syntax error
  */
-export async function readConfigurations(
-  request: WarmRequest,
-  { locked, defaultOrigin }: { readonly locked: readonly Lock[]; readonly defaultOrigin: Hostname },
+export async function readWarmConfigurations(
+  request: WarmJobRequest,
+  { locked, defaultOrigin }: { readonly locked: readonly LocatedLockEntry[]; readonly defaultOrigin: Hostname },
   signal: AbortSignal,
-): Promise<CallTree[]> {
+): Promise<ModuleCallTree[]> {
   if (Object.keys(request.configuration).length === 0) return []
   const tree = buildSourceTree(request)
   const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
-  const named = clientsOf(request)
-  const defaultClient = named[0] ?? clientOfRegistry(defaultOrigin) ?? 'terraform'
-  const read = async (path: string, client: Client, isGuess: boolean, isExtra = false): Promise<Reading> => {
+  const named = getRequestedClients(request)
+  const defaultClient = named[0] ?? findClientByDefaultRegistry(defaultOrigin) ?? 'terraform'
+  const read = async (
+    path: string,
+    client: TerraformOrTofu,
+    isGuess: boolean,
+    isExtra = false,
+  ): Promise<RequirementScan> => {
     const optional = isGuess || tree.files.isOptional?.(path) === true
-    const reading = startReading({ client, defaultOrigin, optional, isExtra, signal })
+    const reading = startRequirementScan({ client, defaultOrigin, optional, isExtra, signal })
     const { needs } = reading
-    if (roots.length === 1 || path === '') addLocked(locked, tree, reading)
-    if ((await tree.files.list(path)) !== undefined) await readRoot({ tree, path }, reading)
+    if (roots.length === 1 || path === '') addLockedProviders(locked, tree, reading)
+    if ((await tree.files.list(path)) !== undefined) await scanRootRequirements({ tree, path }, reading)
     else needs.problems.push({ file: path || '.', line: 1, optional, kind: 'syntax', reason: 'this root has no files' })
     if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
     return reading
   }
   // A first pass looks for signs of which client is used. They may be in any local module.
-  const first = new Map<string, Reading>()
+  const first = new Map<string, RequirementScan>()
   for (const root of roots) first.set(root, await read(root, defaultClient, false))
   const elsewhere = new Set([...first.values()].flatMap(({ needs }) => [...needs.clients]))
-  const parents = await findSharedParents(tree, [...first.values()])
-  const trees: CallTree[] = []
+  const parents = await findIncludeOnlyDirectories(tree, [...first.values()])
+  const trees: ModuleCallTree[] = []
   for (const [root, reading] of first) {
-    const isTerragrunt = (await tree.files.list(root))?.some((name) => kindOfFile(name)?.startsWith('terragrunt'))
+    const isTerragrunt = (await tree.files.list(root))?.some((name) =>
+      getTerraformFileKind(name)?.startsWith('terragrunt'),
+    )
     const detected = BOTH_CLIENTS.filter((client) => reading.needs.clients.has(client))
     // Terragrunt runs whichever client is installed.
     const guessed = new Set([defaultClient, ...(isTerragrunt && elsewhere.size === 0 ? BOTH_CLIENTS : elsewhere)])
@@ -62,17 +69,21 @@ export async function readConfigurations(
   return trees
 }
 
-function buildSourceTree({ configuration, checkout }: WarmRequest): SourceTree {
+function buildSourceTree({ configuration, checkout }: WarmJobRequest): SourceTree {
   const texts = new Map(Object.entries(configuration).map(([path, text]) => [cleanPath(path), text]))
   const directories = new Set([''])
   for (const path of texts.keys()) {
-    for (let above = parentOf(path); !directories.has(above) && !above.endsWith('..'); above = parentOf(above))
+    for (
+      let above = getParentPath(path);
+      !directories.has(above) && !above.endsWith('..');
+      above = getParentPath(above)
+    )
       directories.add(above)
   }
   const links = new Map(Object.entries(checkout?.links ?? {}))
   const optional = new Set(checkout?.optional)
   return new SourceTree({
-    ...filesInMemory(texts),
+    ...createInMemoryFiles(texts),
     exists: (path) => texts.has(path) || directories.has(path) || path.endsWith('..'),
     realPath: (directory) => links.get(directory) ?? directory,
     isOptional: (path) => optional.has(path),
@@ -82,18 +93,18 @@ function buildSourceTree({ configuration, checkout }: WarmRequest): SourceTree {
 }
 
 /** Terraform finds nothing in such a directory, so the user has probably named the wrong client. */
-async function reportTofuOnly(tree: SourceTree, root: string, { needs, optional }: Reading): Promise<void> {
+async function reportTofuOnly(tree: SourceTree, root: string, { needs, optional }: RequirementScan): Promise<void> {
   for (const directory of new Set([root, ...needs.called])) {
     const names = (await tree.files.list(directory)) ?? []
-    const [name] = selectFiles(names, 'module', 'tofu')
-    if (name === undefined || selectFiles(names, 'module', 'terraform').length > 0) continue
+    const [name] = selectFilesForClient(names, 'module', 'tofu')
+    if (name === undefined || selectFilesForClient(names, 'module', 'terraform').length > 0) continue
     const reason = 'its directory has only .tofu files, which Terraform does not read; warm it with --for tofu'
-    needs.problems.push({ file: joinPath(directory, name), line: 1, optional, kind: 'unknown', reason })
+    needs.problems.push({ file: joinSourcePath(directory, name), line: 1, optional, kind: 'unknown', reason })
   }
 }
 
 /** A root with a syntax error cannot be initialized, and the request has no other root. */
-function rejectSyntaxErrors(trees: readonly CallTree[]): void {
+function rejectSyntaxErrors(trees: readonly ModuleCallTree[]): void {
   const problems = trees.flatMap(({ reading }) => reading.needs.problems)
   const problem = problems.find(({ kind, optional }) => kind === 'syntax' && !optional)
   if (problem === undefined) return

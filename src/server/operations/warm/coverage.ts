@@ -1,12 +1,12 @@
 import type { MirrorError } from '../../../base/errors.ts'
-import type { Origin, Problem, ProblemKind } from '../../../terraform/hcl/needs.ts'
-import type { Client } from '../../../terraform/protocol/client-configuration.ts'
-import type { JobCoverage, JobResult, NotCovered } from '../jobs/job.ts'
-import type { Refusal } from './outcomes.ts'
-import type { Gap, WantedItems } from './wanted-items.ts'
+import type { RequirementLocation, ScanProblem, ScanProblemKind } from '../../../terraform/hcl/needs.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import type { JobItemResult, ReadonlyUncoveredDependency, ReadonlyWarmCoverage } from '../jobs/job.ts'
+import type { JobItemFailure } from './outcomes.ts'
+import type { ParsedWarmRequest, WarmCoverageGap } from './wanted-items.ts'
 
 /** The source location of items that the request names directly. */
-export const NAMED: Origin = { file: '', line: 0, optional: false }
+export const NO_SOURCE_LOCATION: RequirementLocation = { file: '', line: 0, optional: false }
 
 /** The report is part of every event and listing of its job, so it must stay small. */
 const MAX_LISTED = 500
@@ -14,7 +14,7 @@ const MAX_TEXT_LENGTH = 600
 
 const RETRY = 'Fix the cause, and run warm again.'
 const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
-const PROBLEM_REMEDIES: Readonly<Record<ProblemKind, string>> = {
+const PROBLEM_REMEDIES: Readonly<Record<ScanProblemKind, string>> = {
   syntax: FIX_FILE,
   invalid: FIX_FILE,
   unknown: 'Warm what it needs by name, or run init through this mirror before you export.',
@@ -31,9 +31,12 @@ const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
 }
 
 /** Picks which of an item's two source locations to report: a required one, or else the first. */
-export function strongerOrigin(earlier: Origin | undefined, later: Origin): Origin {
+export function pickLocationToReport(
+  earlier: RequirementLocation | undefined,
+  later: RequirementLocation,
+): RequirementLocation {
   if (earlier === undefined) return later
-  const weakness = ({ isUnused, isExtra, optional }: Origin) =>
+  const weakness = ({ isUnused, isExtra, optional }: RequirementLocation) =>
     Number(optional) + (isUnused ? 2 : 0) + (isExtra ? 4 : 0)
   const [stronger, weaker] = weakness(later) < weakness(earlier) ? [later, earlier] : [earlier, later]
   // Units are optional below a parent that has .tf files, so the parent decides the exit code for what they share.
@@ -41,13 +44,13 @@ export function strongerOrigin(earlier: Origin | undefined, later: Origin): Orig
 }
 
 /** Collects what a warm request needs and what it cannot provide, to report it with file and line. */
-export class Coverage {
-  readonly #roots = new Map<string, Client[]>()
-  readonly #origins = new Map<string, Origin>()
-  readonly #gaps = new Map<string, NotCovered>()
-  readonly #warnings = new Map<string, NotCovered>()
+export class WarmCoverageTracker {
+  readonly #roots = new Map<string, TerraformOrTofu[]>()
+  readonly #origins = new Map<string, RequirementLocation>()
+  readonly #gaps = new Map<string, ReadonlyUncoveredDependency>()
+  readonly #warnings = new Map<string, ReadonlyUncoveredDependency>()
 
-  constructor({ trees, notCovered }: Pick<WantedItems, 'trees' | 'notCovered'>) {
+  constructor({ trees, notCovered }: Pick<ParsedWarmRequest, 'trees' | 'notCovered'>) {
     for (const tree of trees) {
       if ('root' in tree) this.#roots.set(tree.root, [...(this.#roots.get(tree.root) ?? []), tree.reading.client])
     }
@@ -55,8 +58,8 @@ export class Coverage {
   }
 
   /** Records where an item is required, in case it fails. Returns the item. */
-  addRequirement(item: string, origin: Origin): string {
-    this.#origins.set(item, strongerOrigin(this.#origins.get(item), origin))
+  addRequirement(item: string, origin: RequirementLocation): string {
+    this.#origins.set(item, pickLocationToReport(this.#origins.get(item), origin))
     return item
   }
 
@@ -64,7 +67,7 @@ export class Coverage {
    * Attributes an item's failure to the location `origin`, and returns the failure. An optional location cannot fail an
    * item that a required location needs, so in that case the failure is only reported.
    */
-  attributeFailure(item: string, origin: Origin, failure: Refusal): Refusal | undefined {
+  attributeFailure(item: string, origin: RequirementLocation, failure: JobItemFailure): JobItemFailure | undefined {
     if (origin.isExtra || (origin.optional && this.#origins.get(item)?.optional === false))
       return void this.#addFailure(item, origin, failure)
     this.#origins.set(item, origin)
@@ -73,7 +76,7 @@ export class Coverage {
 
   /** `item` names the failed item of the job that stands for the problem, if there is one. */
   addProblem(
-    { file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind], isExtra }: Problem & Origin,
+    { file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind], isExtra }: ScanProblem & RequirementLocation,
     item?: string,
   ): void {
     this.add({ file, line, reason, remedy, ...(item === undefined ? { isExtra } : { item }) })
@@ -81,12 +84,12 @@ export class Coverage {
 
   /** Reports that the origin could not be checked for something newer than what is cached. */
   addOutdated(item: string, { code, message }: MirrorError): void {
-    const { file, line, isExtra } = this.#origins.get(item) ?? NAMED
+    const { file, line, isExtra } = this.#origins.get(item) ?? NO_SOURCE_LOCATION
     const reason = `${item}: the cached state may be outdated: ${message} (${code})`
     this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY, isExtra })
   }
 
-  add({ isExtra, ...gap }: Gap): void {
+  add({ isExtra, ...gap }: WarmCoverageGap): void {
     const list = isExtra ? this.#warnings : this.#gaps
     const key = `${gap.file}:${gap.line} ${gap.reason}`
     if (list.has(key) && gap.item === undefined) return
@@ -98,15 +101,15 @@ export class Coverage {
   }
 
   /** The final report. `failures` has the results of all items that are not cached. */
-  report(failures: ReadonlyMap<string, JobResult>): JobCoverage {
+  report(failures: ReadonlyMap<string, JobItemResult>): ReadonlyWarmCoverage {
     let optionalFailures = 0
     for (const [item, result] of failures) {
-      const origin = this.#origins.get(item) ?? NAMED
+      const origin = this.#origins.get(item) ?? NO_SOURCE_LOCATION
       const isHarmless = origin.isUnused && result.outcome === 'notPublished'
       // An outage says nothing about whether the item is needed.
       const isExtra = origin.isExtra === true && (origin.optional || !result.code?.startsWith('UPSTREAM_'))
       if (origin.optional || isHarmless || isExtra) optionalFailures += 1
-      if (origin.file !== NAMED.file && !isHarmless) this.#addFailure(item, { ...origin, isExtra }, result)
+      if (origin.file !== NO_SOURCE_LOCATION.file && !isHarmless) this.#addFailure(item, { ...origin, isExtra }, result)
     }
     const gaps = [...this.#gaps.values()].sort(
       (a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0),
@@ -124,8 +127,8 @@ export class Coverage {
 
   #addFailure(
     item: string,
-    { file, line, isExtra }: Origin,
-    { outcome, reason = outcome, code = '' }: JobResult,
+    { file, line, isExtra }: RequirementLocation,
+    { outcome, reason = outcome, code = '' }: JobItemResult,
   ): void {
     const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
     this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy, isExtra })

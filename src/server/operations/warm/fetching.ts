@@ -1,24 +1,24 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import { pinKey } from '../../cache/pins/pinned-item.ts'
-import { originCall } from '../../mirror/call.ts'
+import { toPinKey } from '../../cache/pins/pinned-item.ts'
+import { createCancelableContext } from '../../mirror/call.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
-import type { Modules } from '../../mirror/modules/modules.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import type { View } from '../../mirror/view.ts'
-import type { JobResult } from '../jobs/job.ts'
-import { isHere } from '../jobs/job-items.ts'
+import type { ModuleService } from '../../mirror/modules/modules.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { JobItemResult } from '../jobs/job.ts'
+import { isJobItemSuccessful } from '../jobs/job-items.ts'
 import type { JobContext } from '../jobs/job-kind.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import type { Coverage } from './coverage.ts'
-import { explainRejection, findRejection } from './lock-comparison.ts'
-import type { Refusal } from './outcomes.ts'
-import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
-import { WarmedRefs } from './warmed-refs.ts'
+import type { WarmCoverageTracker } from './coverage.ts'
+import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
+import type { JobItemFailure } from './outcomes.ts'
+import { type PackageToWarm, runOrRecordFailure, type WarmStrategy } from './warm-work.ts'
+import { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** Time limit for the inventory to become complete. */
 const INVENTORY_MS = 5 * 60_000
@@ -27,39 +27,39 @@ const EVICTED =
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 
-export interface FetchingParts {
-  readonly providers: Pick<Providers, 'getArchive' | 'hashArchive' | 'listPublishedFiles'>
-  readonly modules: Pick<Modules, 'get' | 'find'>
+export interface WarmFetcherParts {
+  readonly providers: Pick<ProviderService, 'getArchive' | 'hashArchive' | 'listPublishedFiles'>
+  readonly modules: Pick<ModuleService, 'get' | 'find'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
-  readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
-  readonly view: View
+  readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
+  readonly view: CallerView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
   readonly log: Log
 }
 
 /** Fetches the requested items as a client would, and records the outcomes in a job. */
-export class Fetching implements WarmWork {
-  readonly coverage: Coverage
-  readonly refs = new WarmedRefs()
+export class WarmFetcher implements WarmStrategy {
+  readonly coverage: WarmCoverageTracker
+  readonly refs = new WarmedGitRefTracker()
   readonly #job: JobContext
-  readonly #parts: FetchingParts
+  readonly #parts: WarmFetcherParts
   readonly #cached = new Set<string>()
-  readonly #failures = new Map<string, JobResult>()
+  readonly #failures = new Map<string, JobItemResult>()
 
-  constructor(job: JobContext, parts: FetchingParts, coverage: Coverage) {
+  constructor(job: JobContext, parts: WarmFetcherParts, coverage: WarmCoverageTracker) {
     this.coverage = coverage
     this.#job = job
     this.#parts = parts
     for (const { item, outcome, ...rest } of job.settled.values()) {
-      if (isHere({ outcome })) this.#cached.add(item)
+      if (isJobItemSuccessful({ outcome })) this.#cached.add(item)
       else if (outcome !== null) this.#failures.set(item, { ...rest, outcome })
     }
   }
 
   /** The results of all items that are not cached, also from before a restart. */
-  get failures(): ReadonlyMap<string, JobResult> {
+  get failures(): ReadonlyMap<string, JobItemResult> {
     return this.#failures
   }
 
@@ -75,7 +75,7 @@ export class Fetching implements WarmWork {
     return this.#job.each(items, work)
   }
 
-  recordFailure(item: string, failure: Refusal): void {
+  recordFailure(item: string, failure: JobItemFailure): void {
     // Only the first outcome of an item counts.
     if (!this.#failures.has(item) && !this.#cached.has(item)) this.#failures.set(item, failure)
     this.#job.settle(item, failure)
@@ -86,11 +86,12 @@ export class Fetching implements WarmWork {
     if (repositories === undefined) return false
     const name = formatRepositoryAddress(address)
     this.#job.add([{ item: name }])
-    const warm = () => untilAborted(repositories.warm(address), this.signal)
+    const warm = () => awaitUnlessAborted(repositories.warm(address), this.signal)
     const settled = this.#job.settled.get(name)
     // Another replica may have fetched it, and its files can only be read from a copy here.
-    const isNeeded = settled === undefined || (isHere(settled) && (await repositories.find(address)) === undefined)
-    const outcome = isNeeded ? await orRefuse(this, name, warm) : undefined
+    const isNeeded =
+      settled === undefined || (isJobItemSuccessful(settled) && (await repositories.find(address)) === undefined)
+    const outcome = isNeeded ? await runOrRecordFailure(this, name, warm) : undefined
     const copy = await repositories.find(address)
     if (outcome !== undefined)
       await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })
@@ -101,11 +102,11 @@ export class Fetching implements WarmWork {
     const { modules, view } = this.#parts
     const name = formatModuleName(id)
     this.#job.add([{ item: name }])
-    return await orRefuse(this, name, async () => {
+    return await runOrRecordFailure(this, name, async () => {
       const settled = this.#job.settled.get(name)
       // Another replica may have fetched it, and its calls can only be read from a copy here.
-      if (settled === undefined || (isHere(settled) && (await modules.find(view, id)) === undefined)) {
-        const { value, outcome } = await modules.get(view, id, originCall(this.signal, MODULE_MS))
+      if (settled === undefined || (isJobItemSuccessful(settled) && (await modules.find(view, id)) === undefined)) {
+        const { value, outcome } = await modules.get(view, id, createCancelableContext(this.signal, MODULE_MS))
         const cached = outcome === 'hit' || outcome === 'stale'
         await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
       }
@@ -113,7 +114,7 @@ export class Fetching implements WarmWork {
     })
   }
 
-  async packages(packages: readonly WarmPackage[]): Promise<void> {
+  async packages(packages: readonly PackageToWarm[]): Promise<void> {
     this.#job.add(packages.map(({ name }) => ({ item: name })))
     const pending = packages.filter(({ name }) => !this.#job.settled.has(name))
     const deferred: (() => Promise<void>)[] = []
@@ -125,9 +126,9 @@ export class Fetching implements WarmWork {
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
   async failEvictedItems(): Promise<void> {
     const { inventory, repositories } = this.#parts
-    const copies = new Set((await repositories?.all())?.map(({ name }) => pinKey(name)))
+    const copies = new Set((await repositories?.all())?.map(({ name }) => toPinKey(name)))
     const listMissing = (): string[] =>
-      [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(pinKey(name)))
+      [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(toPinKey(name)))
     if (listMissing().length === 0) return
     // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
     if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return
@@ -137,30 +138,30 @@ export class Fetching implements WarmWork {
     }
   }
 
-  async #settle(name: string, result: JobResult): Promise<void> {
+  async #settle(name: string, result: JobItemResult): Promise<void> {
     const reason = await this.#parts.findHiddenReason?.(name, { queriesOrigin: true })
     if (!this.#failures.has(name)) this.#cached.add(name)
     this.#job.settle(name, reason === undefined ? result : { ...result, reason })
   }
 
   /** If a lock file rejects the package, a callback added to `deferred` decides its outcome later. */
-  async #fetch(wanted: WarmPackage, deferred: (() => Promise<void>)[]): Promise<void> {
+  async #fetch(wanted: PackageToWarm, deferred: (() => Promise<void>)[]): Promise<void> {
     const { name, id, locks } = wanted
     const { providers, view } = this.#parts
-    await orRefuse(this, name, async () => {
+    await runOrRecordFailure(this, name, async () => {
       const { value, outcome } = await providers.getArchive(view, id, {
-        call: originCall(this.signal),
+        call: createCancelableContext(this.signal),
         publish: true,
         onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
       })
-      const hashAll = () => untilAborted(providers.hashArchive(value), this.signal)
-      const result: JobResult = outcome === 'hit' ? { outcome: 'held' } : { outcome: 'done', bytes: value.size }
-      const mismatch = await findRejection(locks, value.digest, hashAll)
+      const hashAll = () => awaitUnlessAborted(providers.hashArchive(value), this.signal)
+      const result: JobItemResult = outcome === 'hit' ? { outcome: 'held' } : { outcome: 'done', bytes: value.size }
+      const mismatch = await findLockFileMismatch(locks, value.digest, hashAll)
       if (mismatch === undefined) return await this.#settle(name, result)
       deferred.push(() =>
-        orRefuse(this, name, async () => {
-          const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
-          const conflict = explainRejection(wanted, mismatch, { published, work: this })
+        runOrRecordFailure(this, name, async () => {
+          const published = await providers.listPublishedFiles(view, id, createCancelableContext(this.signal))
+          const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
           if (conflict === undefined) await this.#settle(name, result)
           else this.recordFailure(name, conflict)
         }),

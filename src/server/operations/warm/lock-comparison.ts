@@ -1,18 +1,18 @@
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
-import { type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
+import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import type { PublishedFile } from '../../mirror/providers/providers.ts'
-import type { Refusal } from './outcomes.ts'
-import type { Lock } from './wanted-items.ts'
-import type { WarmPackage, WarmWork } from './warm-work.ts'
+import type { PublishedReleaseFile } from '../../mirror/providers/providers.ts'
+import type { JobItemFailure } from './outcomes.ts'
+import type { LocatedLockEntry } from './wanted-items.ts'
+import type { PackageToWarm, WarmStrategy } from './warm-work.ts'
 
 /** How many hashes a message shows. A lock file may have dozens for one provider. */
 const MAX_SHOWN = 3
 
-type Hashed = Pick<Lock, 'hashes'>
+type Hashed = Pick<LocatedLockEntry, 'hashes'>
 
 /** The lock files that do not accept an archive, and the hashes of that archive. */
-export interface Rejection<T extends Hashed = Lock> {
+export interface LockFileMismatch<T extends Hashed = LocatedLockEntry> {
   readonly locks: readonly T[]
   readonly hashes: readonly PackageHash[]
 }
@@ -23,12 +23,12 @@ export interface Rejection<T extends Hashed = Lock> {
  * if the digest alone cannot decide. Without `hashAll`, a lock that has an `h1:` hash accepts the archive.
  * @throws any error from `hashAll`
  */
-export async function findRejection<T extends Hashed>(
+export async function findLockFileMismatch<T extends Hashed>(
   locks: readonly T[],
   digest: Sha256,
   hashAll?: () => Promise<readonly PackageHash[]>,
-): Promise<Rejection<T> | undefined> {
-  const zip = [zipHash(digest)]
+): Promise<LockFileMismatch<T> | undefined> {
+  const zip = [toZhHash(digest)]
   const undecided = locks.filter((lock) => !acceptsHashes(lock, zip))
   if (undecided.length === 0) return undefined
   const hashes = (await hashAll?.()) ?? zip
@@ -42,11 +42,14 @@ export async function findRejection<T extends Hashed>(
  * Adds lock files that only lack the package's platform to the coverage report. If a lock file contradicts the origin,
  * returns the failure for the first such file.
  */
-export function explainRejection(
-  { name, id }: WarmPackage,
-  { locks, hashes }: Rejection,
-  { published, work }: { readonly published: readonly PublishedFile[]; readonly work: Pick<WarmWork, 'coverage'> },
-): Refusal | undefined {
+export function reportLockFileMismatch(
+  { name, id }: PackageToWarm,
+  { locks, hashes }: LockFileMismatch,
+  {
+    published,
+    work,
+  }: { readonly published: readonly PublishedReleaseFile[]; readonly work: Pick<WarmStrategy, 'coverage'> },
+): JobItemFailure | undefined {
   const platform = formatPlatform(id.platform)
   const client = id.address.hostname === DEFAULT_REGISTRIES.tofu ? 'tofu' : 'terraform'
   const { lacking = [], contradicting = [] } = Object.groupBy(locks, (lock) =>
@@ -60,12 +63,12 @@ export function explainRejection(
   const used = contradicting.filter(({ isExtra }) => !isExtra)
   const conflict = used.find(({ optional }) => !optional) ?? used[0] ?? contradicting[0]
   if (conflict === undefined) return undefined
-  const reason = describeRejection({ locks: [conflict], hashes })
+  const reason = describeLockFileMismatch({ locks: [conflict], hashes })
   return work.coverage.attributeFailure(name, conflict, { outcome: 'failed', reason, code: 'CHECKSUM_MISMATCH' })
 }
 
 /** Shows the hashes of both sides. */
-export function describeRejection({ locks, hashes }: Rejection<Hashed>): string {
+export function describeLockFileMismatch({ locks, hashes }: LockFileMismatch<Hashed>): string {
   const known = locks.flatMap((lock) => hashesOf(lock))
   const more = known.length > MAX_SHOWN ? ` and ${known.length - MAX_SHOWN} more` : ''
   return `the lock file has ${known.slice(0, MAX_SHOWN).join(', ')}${more}; the archive has ${hashes.join(', ')}`
@@ -75,7 +78,7 @@ export function describeRejection({ locks, hashes }: Rejection<Hashed>): string 
  * True if every hash of a lock can belong to a published file. A `zh:` hash must be in the checksums of the origin. An
  * `h1:` hash is only known for archives that are cached, so each archive that is not can explain one.
  */
-function mayBeOfOtherPlatforms(lock: Lock, published: readonly PublishedFile[]): boolean {
+function mayBeOfOtherPlatforms(lock: LocatedLockEntry, published: readonly PublishedReleaseFile[]): boolean {
   const known = new Set<string>(published.flatMap(({ hashes }) => hashes))
   const unhashed = published.filter(({ isPackage, hashes }) => isPackage && hashes.length === 1).length
   const unexplained = (scheme: string) => hashesOf(lock, scheme).filter((hash) => !known.has(hash)).length

@@ -1,30 +1,35 @@
 import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import { pause } from '../../../base/concurrency/pause.ts'
-import { isNotFound } from '../../../base/errors.ts'
-import { once } from '../../../base/once.ts'
-import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
-import { CIRCULAR_CALL, readModule } from '../../../terraform/hcl/module-needs.ts'
-import { Needs, type Origin, type Reading, type RemoteCall } from '../../../terraform/hcl/needs.ts'
-import { type Directory, joinPath } from '../../../terraform/hcl/source-tree.ts'
+import { yieldToEventLoop } from '../../../base/concurrency/pause.ts'
+import { isNotFoundError } from '../../../base/errors.ts'
+import { getOrCompute } from '../../../base/once.ts'
+import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
+import { CIRCULAR_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-needs.ts'
+import {
+  InitRequirements,
+  type RemoteModuleCall,
+  type RequirementLocation,
+  type RequirementScan,
+} from '../../../terraform/hcl/needs.ts'
+import { joinSourcePath, type SourceDirectory } from '../../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
-import { routeGitSource } from '../../../terraform/protocol/git-rules.ts'
+import { findMirroredRepository } from '../../../terraform/protocol/git-rules.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatModuleName } from '../../cache/item-name.ts'
-import { showSource } from '../../mirror/modules/module-calls.ts'
-import type { ModuleCallsReader, ModuleFiles } from '../../mirror/modules/module-calls-reader.ts'
+import { redactModuleSource } from '../../mirror/modules/module-calls.ts'
+import type { ModuleCallsReader, ModuleConfigFiles } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
-import type { CommitFiles } from '../../mirror/repositories/commit-files.ts'
+import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import { findTarget } from './call-target.ts'
-import { NAMED } from './coverage.ts'
-import { notMirrored, type Refusal } from './outcomes.ts'
-import { TreeProviders } from './tree-providers.ts'
-import type { VersionChoice } from './version-choice.ts'
-import type { CallTree, WantedModule, WantedRepository } from './wanted-items.ts'
-import { orRefuse, type WarmWork } from './warm-work.ts'
+import { resolveModuleCallTarget } from './call-target.ts'
+import { NO_SOURCE_LOCATION } from './coverage.ts'
+import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
+import { CallTreeProviders } from './tree-providers.ts'
+import type { WarmVersionResolver } from './version-choice.ts'
+import type { ModuleCallTree, ModuleToWarm, RepositoryToWarm } from './wanted-items.ts'
+import { runOrRecordFailure, type WarmStrategy } from './warm-work.ts'
 import { explainUnusableRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */
@@ -34,8 +39,8 @@ const MAX_OPEN = 250
 const LFS_REMEDY =
   'For clients that cannot reach the host, commit those files without LFS, or if the module does not need them, set GIT_LFS_SKIP_SMUDGE=1 there and pass it to warm DIR with --env.'
 
-export interface ModuleWalkParts {
-  readonly versionResolver: Pick<VersionChoice, 'module'>
+export interface ModuleCallWalkerParts {
+  readonly versionResolver: Pick<WarmVersionResolver, 'module'>
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** Undefined if no git repositories are served. */
   readonly repositories?:
@@ -47,11 +52,11 @@ export interface ModuleWalkParts {
 
 /** One call to visit. Like clients, the walk visits every call, because arguments can change what a module calls. */
 interface Step {
-  readonly reading: Reading
-  readonly providers: TreeProviders
-  readonly target: WantedModule | WantedRepository
-  readonly origin: Origin
-  readonly follow: RemoteCall['follow']
+  readonly reading: RequirementScan
+  readonly providers: CallTreeProviders
+  readonly target: ModuleToWarm | RepositoryToWarm
+  readonly origin: RequirementLocation
+  readonly follow: RemoteModuleCall['follow']
   /** The names of the calls that led here. */
   readonly chain: readonly string[]
 }
@@ -59,23 +64,23 @@ interface Step {
 type Caller = Pick<Step, 'reading' | 'providers' | 'chain'>
 
 /** Fetches modules, reads their files, and follows their calls level by level. */
-export class ModuleWalk {
-  readonly #parts: ModuleWalkParts
-  readonly #work: WarmWork
+export class ModuleCallWalker {
+  readonly #parts: ModuleCallWalkerParts
+  readonly #work: WarmStrategy
   readonly #follows: boolean
   readonly #needsLfs: boolean
-  readonly #separate: TreeProviders[] = []
+  readonly #separate: CallTreeProviders[] = []
   readonly #chosen = new Map<string, Promise<Version | undefined>>()
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
   readonly #cloned = new Map<string, Promise<boolean>>()
   readonly #found = new Map<string, ReturnType<RepositoryOperations['findCommit']>>()
-  readonly #modules = new LRUCache<string, Promise<ModuleFiles | null | undefined>>({ max: MAX_OPEN })
-  readonly #commits = new LRUCache<string, Promise<CommitFiles>>({ max: MAX_OPEN })
+  readonly #modules = new LRUCache<string, Promise<ModuleConfigFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #commits = new LRUCache<string, Promise<CommitConfigFiles>>({ max: MAX_OPEN })
 
   /** `follows`: whether to fetch what modules call, too. */
   constructor(
-    parts: ModuleWalkParts,
-    { work, follows, needsLfs }: { work: WarmWork; follows: boolean; needsLfs: boolean },
+    parts: ModuleCallWalkerParts,
+    { work, follows, needsLfs }: { work: WarmStrategy; follows: boolean; needsLfs: boolean },
   ) {
     this.#parts = parts
     this.#work = work
@@ -87,11 +92,15 @@ export class ModuleWalk {
    * Processes the modules of all trees, and returns each tree's providers.
    * @throws the reason of `work.signal`
    */
-  async walk(trees: readonly CallTree[]): Promise<TreeProviders[]> {
-    const growing = trees.map((tree) => ({ tree, providers: new TreeProviders(tree.reading.client, 'root' in tree) }))
+  async walk(trees: readonly ModuleCallTree[]): Promise<CallTreeProviders[]> {
+    const growing = trees.map((tree) => ({
+      tree,
+      providers: new CallTreeProviders(tree.reading.client, 'root' in tree),
+    }))
     let steps = growing.flatMap(({ tree, providers }): Step[] => {
       const caller = { reading: tree.reading, providers, chain: [] }
-      if ('module' in tree) return [{ ...caller, target: tree.module, origin: NAMED, follow: readModule }]
+      if ('module' in tree)
+        return [{ ...caller, target: tree.module, origin: NO_SOURCE_LOCATION, follow: scanModuleRequirements }]
       this.#failInvalid(tree)
       return this.#collectRequirements(tree.reading.needs, caller)
     })
@@ -107,10 +116,10 @@ export class ModuleWalk {
    * Fails a job item for each problem that clients would reject in a root or its local modules. Values that cannot be
    * evaluated in their `.tf` and `.tofu` files fail too, because scripts rely on the exit code before they export.
    */
-  #failInvalid({ root, reading }: Extract<CallTree, { root: string }>): void {
+  #failInvalid({ root, reading }: Extract<ModuleCallTree, { root: string }>): void {
     for (const problem of reading.needs.problems) {
       const { kind, optional, directory = root, file, line } = problem
-      if (optional || (kind === 'unknown' && kindOfFile(posix.basename(file)) !== 'module')) continue
+      if (optional || (kind === 'unknown' && getTerraformFileKind(posix.basename(file)) !== 'module')) continue
       const item = directory.startsWith('..') ? directory : `./${directory}`
       const code = kind === 'missing' || kind === 'unknown' ? {} : ({ code: 'CONFIGURATION_FILE_INVALID' } as const)
       this.#work.recordFailure(item, { outcome: 'failed', reason: `${file}:${line}: ${problem.reason}`, ...code })
@@ -122,33 +131,33 @@ export class ModuleWalk {
   async #visit(step: Step): Promise<Step[]> {
     const { target, origin, chain } = step
     const name = nameOf(target)
-    await pause(this.#work)
+    await yieldToEventLoop(this.#work)
     if (chain.includes(keyOf(target))) {
       // Git submodules may contain each other, and have no arguments that could change what they need.
-      if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_CALL })
+      if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_CALL_PROBLEM })
       return []
     }
     if (chain.length >= MAX_DEPTH) return this.#fail(name, origin, tooDeep)
     return await ('wanted' in target ? this.#visitModule(step, target) : this.#visitRepository(step, target))
   }
 
-  async #visitModule(step: Step, module: WantedModule): Promise<Step[]> {
+  async #visitModule(step: Step, module: ModuleToWarm): Promise<Step[]> {
     const { address, subfolder } = module
     const { versionResolver, calls } = this.#parts
     const work = this.#work
     const request = work.coverage.addRequirement(nameOf(module), step.origin)
-    const choose = () => orRefuse(work, request, () => versionResolver.module(module, work))
-    const version = await once(this.#chosen, request, choose)
+    const choose = () => runOrRecordFailure(work, request, () => versionResolver.module(module, work))
+    const version = await getOrCompute(this.#chosen, request, choose)
     if (version === undefined) return []
     const name = work.coverage.addRequirement(formatModuleName({ address, version }), step.origin)
-    const record = await once(this.#fetched, name, () => work.module({ address, version }))
+    const record = await getOrCompute(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined || !this.#follows) return []
     const location = work.coverage.addRequirement(`${name} //${subfolder ?? ''}`, step.origin)
-    const next = await orRefuse(work, location, async () => {
-      const files = await once(this.#modules, name, () => calls.open(record))
+    const next = await runOrRecordFailure(work, location, async () => {
+      const files = await getOrCompute(this.#modules, name, () => calls.open(record))
       if (!files) return this.#fail(location, step.origin, unreadable)
       const { tree, published } = files
-      const path = joinPath(files.path, subfolder ?? '')
+      const path = joinSourcePath(files.path, subfolder ?? '')
       if (path !== files.path && (await tree.files.list(path)) === undefined)
         return this.#fail(location, step.origin, noDirectory(path))
       const found: Step[][] = []
@@ -159,24 +168,24 @@ export class ModuleWalk {
     return next ?? []
   }
 
-  async #visitRepository(step: Step, repository: WantedRepository): Promise<Step[]> {
+  async #visitRepository(step: Step, repository: RepositoryToWarm): Promise<Step[]> {
     const { address, subfolder, source } = repository
     const { repositories } = this.#parts
     const work = this.#work
     if (!repositories?.isAllowed(address)) {
       const why = repositories ? 'which matches no `include` in the `git` section' : 'which clients fetch themselves'
-      return this.#fail(source, step.origin, notMirrored(`a git repository, ${why}`))
+      return this.#fail(source, step.origin, createNotMirroredFailure(`a git repository, ${why}`))
     }
     const name = work.coverage.addRequirement(formatRepositoryAddress(address), step.origin)
-    if (!(await once(this.#cloned, name, () => work.repository(address)))) return []
+    if (!(await getOrCompute(this.#cloned, name, () => work.repository(address)))) return []
     const location = work.coverage.addRequirement(nameOf(repository), step.origin)
     const call = (other: string) => ({ ...step.origin, source: other, version: undefined })
-    const next = await orRefuse(work, location, async () => {
+    const next = await runOrRecordFailure(work, location, async () => {
       const { tree, submodules } = await this.#openCommit(repositories, repository, step.origin)
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
       const steps = submodules.flatMap((each) => this.#toSteps(call(each), asCaller(step)))
       if (!this.#follows || subfolder === undefined) return steps
-      const path = joinPath('', subfolder)
+      const path = joinSourcePath('', subfolder)
       const inSubmodule = tree.files.submoduleSource?.(path)
       if (inSubmodule !== undefined)
         return [...steps, ...this.#toSteps({ ...call(inSubmodule), follow: step.follow }, asCaller(step))]
@@ -188,18 +197,18 @@ export class ModuleWalk {
 
   /** Opens and records the commit of a call, and reports what keeps clients from installing it. */
   async #openCommit(
-    repositories: NonNullable<ModuleWalkParts['repositories']>,
-    call: WantedRepository,
-    { file, line, isExtra }: Origin,
-  ): Promise<CommitFiles> {
+    repositories: NonNullable<ModuleCallWalkerParts['repositories']>,
+    call: RepositoryToWarm,
+    { file, line, isExtra }: RequirementLocation,
+  ): Promise<CommitConfigFiles> {
     const { address, ref } = call
     const { coverage, refs, signal } = this.#work
     const name = formatRepositoryAddress(address)
     const key = `${name} ${ref ?? ''}`
-    const found = await once(this.#found, key, () => repositories.findCommit(address, call, signal)).catch(
+    const found = await getOrCompute(this.#found, key, () => repositories.findCommit(address, call, signal)).catch(
       (error: unknown) => {
         // The origin may limit requests, and then this is tried again.
-        if (!isNotFound(error)) this.#found.delete(key)
+        if (!isNotFoundError(error)) this.#found.delete(key)
         throw error
       },
     )
@@ -208,7 +217,7 @@ export class ModuleWalk {
     const unusable = explainUnusableRef(call, found, file)
     if (unusable) report(`cannot be installed by init: ${unusable.reason}`, unusable.remedy)
     const commit = unusable ? found.commit : refs.add(name, found)
-    const files = await once(this.#commits, key, () => repositories.openFiles(address, { ref, commit }, signal))
+    const files = await getOrCompute(this.#commits, key, () => repositories.openFiles(address, { ref, commit }, signal))
     const outage = await repositories.findOutage(address, ref)
     if (outage !== undefined) coverage.addOutdated(nameOf(call), outage)
     if (files.lfsFile !== undefined && this.#needsLfs)
@@ -216,20 +225,20 @@ export class ModuleWalk {
     return files
   }
 
-  async #read(step: Step, directory: Directory): Promise<Step[]> {
-    const requirements = new Needs()
+  async #read(step: Step, directory: SourceDirectory): Promise<Step[]> {
+    const requirements = new InitRequirements()
     await step.follow(directory, { ...step.reading, needs: requirements, optional: step.origin.optional })
     return this.#collectRequirements(requirements, asCaller(step))
   }
 
-  #collectRequirements(requirements: Needs, caller: Caller): Step[] {
+  #collectRequirements(requirements: InitRequirements, caller: Caller): Step[] {
     for (const problem of requirements.problems) {
       if (problem.directHost === undefined || !this.#parts.isOwnHost?.(problem.directHost))
         this.#work.coverage.addProblem(problem)
     }
     caller.providers.add(requirements)
     const separate = requirements.separate.flatMap((each) => {
-      const providers = new TreeProviders(caller.reading.client, true)
+      const providers = new CallTreeProviders(caller.reading.client, true)
       this.#separate.push(providers)
       return this.#collectRequirements({ ...each, problems: [] }, { ...caller, providers })
     })
@@ -238,20 +247,20 @@ export class ModuleWalk {
 
   /** A call without `follow` is a git submodule. */
   #toSteps(
-    { source, version, follow, ...origin }: Omit<RemoteCall, 'follow'> & Partial<RemoteCall>,
+    { source, version, follow, ...origin }: Omit<RemoteModuleCall, 'follow'> & Partial<RemoteModuleCall>,
     caller: Caller,
   ): Step[] {
-    const found = findTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
-    if ('outcome' in found) return this.#fail(showSource(source), origin, found)
+    const found = resolveModuleCallTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
+    if ('outcome' in found) return this.#fail(redactModuleSource(source), origin, found)
     const target = 'wanted' in found ? found : this.#route(found, source, origin)
     if (follow !== undefined) return [{ ...caller, target, origin, follow }]
-    return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: readModule }]
+    return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: scanModuleRequirements }]
   }
 
   /** Returns the repository that git gets from this mirror for a source. Reports a source that bypasses the mirror. */
-  #route(repository: WantedRepository, source: string, { file, line, isExtra }: Origin): WantedRepository {
+  #route(repository: RepositoryToWarm, source: string, { file, line, isExtra }: RequirementLocation): RepositoryToWarm {
     const hosts = this.#parts.repositories?.hosts() ?? {}
-    const address = routeGitSource(hosts, source)
+    const address = findMirroredRepository(hosts, source)
     if (address !== undefined) return { ...repository, address }
     const { host } = repository.address
     if (Object.hasOwn(hosts, host)) {
@@ -265,16 +274,19 @@ export class ModuleWalk {
     return repository
   }
 
-  #fail(item: string, origin: Origin, failure: Refusal): Step[] {
+  #fail(item: string, origin: RequirementLocation, failure: JobItemFailure): Step[] {
     this.#work.recordFailure(this.#work.coverage.addRequirement(item, origin), failure)
     return []
   }
 }
 
-const tooDeep: Refusal = { outcome: 'refused', reason: `its call is nested more than ${MAX_DEPTH} modules deep` }
-const unreadable: Refusal = { outcome: 'failed', reason: 'its files cannot be read, so its dependencies are unknown' }
+const tooDeep: JobItemFailure = { outcome: 'refused', reason: `its call is nested more than ${MAX_DEPTH} modules deep` }
+const unreadable: JobItemFailure = {
+  outcome: 'failed',
+  reason: 'its files cannot be read, so its dependencies are unknown',
+}
 
-function noDirectory(path: string): Refusal {
+function noDirectory(path: string): JobItemFailure {
   const reason = `it has no directory ${JSON.stringify(path)} with configuration files`
   return { outcome: 'failed', reason, code: 'MODULE_INVALID' }
 }

@@ -1,15 +1,15 @@
-import { isMirrorError, isNotFound } from '../../../base/errors.ts'
-import type { JobResult } from '../jobs/job.ts'
+import { isMirrorError, isNotFoundError } from '../../../base/errors.ts'
+import type { JobItemResult } from '../jobs/job.ts'
 
 /** Why an item could not be cached. */
-export type Refusal = JobResult & { readonly outcome: 'notPublished' | 'refused' | 'failed' }
+export type JobItemFailure = JobItemResult & { readonly outcome: 'notPublished' | 'refused' | 'failed' }
 
 /** `notPublished` if the origin says so, `refused` if the rules of this mirror forbid it, else `failed`. */
-export function refusalOf(error: unknown): Refusal {
+export function toJobItemFailure(error: unknown): JobItemFailure {
   // The message of an unexpected error may contain secrets, so only the log shows it.
   if (!isMirrorError(error)) return { outcome: 'failed', reason: 'unexpected error; see the log of the mirror' }
   const { code, message: reason } = error
-  if (isNotFound(error)) return { outcome: 'notPublished', reason, code }
+  if (isNotFoundError(error)) return { outcome: 'notPublished', reason, code }
   const refused = error.is(
     'ORIGIN_NOT_ALLOWED',
     'NOT_CACHED',
@@ -21,6 +21,6 @@ export function refusalOf(error: unknown): Refusal {
 }
 
 /** For a source outside of registries, which clients fetch directly. */
-export function notMirrored(what: string): Refusal {
+export function createNotMirroredFailure(what: string): JobItemFailure {
   return { outcome: 'refused', reason: `not mirrored: ${what}`, code: 'MODULE_SOURCE_REFUSED' }
 }

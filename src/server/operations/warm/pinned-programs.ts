@@ -1,28 +1,28 @@
-import { attempt } from '../../../base/errors.ts'
-import { parseProgramVersion } from '../../../terraform/protocol/programs.ts'
-import { describeInvalidPin, parseVersionFile } from '../../../terraform/protocol/version-files.ts'
-import type { WantedItems, WantedProvider } from './wanted-items.ts'
-import { wantedByAll } from './wanted-version.ts'
+import { tryOrUndefined } from '../../../base/errors.ts'
+import { parseProgramConstraint } from '../../../terraform/protocol/programs.ts'
+import { describeInvalidVersionPin, parseVersionFile } from '../../../terraform/protocol/version-files.ts'
+import type { ParsedWarmRequest, ProviderToWarm } from './wanted-items.ts'
+import { intersectRequestedVersions } from './wanted-version.ts'
 
 /** Adds the programs that version files pin. They are best effort, because the configuration works without them. */
-export function addPinnedPrograms(
-  wanted: WantedItems,
+export function addProgramsFromVersionFiles(
+  wanted: ParsedWarmRequest,
   files: Readonly<Record<string, string>>,
   isExtra: boolean,
-): WantedItems {
-  const providers: WantedProvider[] = [...wanted.providers]
+): ParsedWarmRequest {
+  const providers: ProviderToWarm[] = [...wanted.providers]
   const notCovered = [...wanted.notCovered]
   for (const [file, content] of Object.entries(files)) {
     for (const { program, line, text } of parseVersionFile(file, content)) {
-      const constraint = attempt(() => parseProgramVersion(text))
+      const constraint = tryOrUndefined(() => parseProgramConstraint(text))
       if (constraint === undefined) {
         const remedy = `Pin one version, or name it: terramirror warm ${program.name}@VERSION.`
-        notCovered.push({ file, line, reason: `${program.name}: ${describeInvalidPin(text)}`, remedy, isExtra })
+        notCovered.push({ file, line, reason: `${program.name}: ${describeInvalidVersionPin(text)}`, remedy, isExtra })
         continue
       }
       providers.push({
         address: program.address,
-        wanted: wantedByAll([{ text, constraint }]),
+        wanted: intersectRequestedVersions([{ text, constraint }]),
         platforms: wanted.platforms,
         origin: { file, line, optional: true, isExtra },
       })

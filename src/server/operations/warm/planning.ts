@@ -1,42 +1,42 @@
-import type { PlannedItem } from '../../../admin-api/warm.ts'
-import { each } from '../../../base/concurrency/each.ts'
-import { withPauses } from '../../../base/concurrency/pause.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import type { WarmPlanItem } from '../../../admin-api/warm.ts'
+import { forEachConcurrently } from '../../../base/concurrency/each.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import { originCall } from '../../mirror/call.ts'
+import { createCancelableContext } from '../../mirror/call.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
-import type { Modules } from '../../mirror/modules/modules.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import { notCached, type Sources } from '../../mirror/upstreams.ts'
-import type { View } from '../../mirror/view.ts'
-import type { JobCoverage } from '../jobs/job.ts'
+import type { ModuleService } from '../../mirror/modules/modules.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import { notCachedError, type UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import type { Coverage } from './coverage.ts'
-import { explainRejection, findRejection } from './lock-comparison.ts'
-import type { Refusal } from './outcomes.ts'
-import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
-import { WarmedRefs } from './warmed-refs.ts'
+import type { WarmCoverageTracker } from './coverage.ts'
+import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
+import type { JobItemFailure } from './outcomes.ts'
+import { type PackageToWarm, runOrRecordFailure, type WarmStrategy } from './warm-work.ts'
+import { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** Items that are looked up in parallel. */
 const CONCURRENCY = 4
 
 /** The result of a dry run. `bytes` is the sum of the known sizes of all items to fetch. */
-export interface WarmPlan {
-  readonly items: readonly PlannedItem[]
+export interface WarmDryRunResult {
+  readonly items: readonly WarmPlanItem[]
   readonly bytes: number
   readonly unknownSizes: number
-  readonly coverage: JobCoverage
+  readonly coverage: ReadonlyWarmCoverage
 }
 
-export interface PlanningParts {
-  readonly providers: Pick<Providers, 'findArchive' | 'getArchiveDigest' | 'hashArchive' | 'listPublishedFiles'>
-  readonly modules: Pick<Modules, 'find'>
+export interface WarmPlannerParts {
+  readonly providers: Pick<ProviderService, 'findArchive' | 'getArchiveDigest' | 'hashArchive' | 'listPublishedFiles'>
+  readonly modules: Pick<ModuleService, 'find'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'find'> | undefined
-  readonly view: View
-  readonly sources: Sources
+  readonly view: CallerView
+  readonly sources: UpstreamAvailability
   /** Whether a job would also fetch what modules call. For modules that are not cached, that is not known yet. */
   readonly follows: boolean
   readonly log: Log
@@ -45,17 +45,17 @@ export interface PlanningParts {
 }
 
 /** Runs a dry run: looks up the requested items without downloading archives. */
-export class Planning implements WarmWork {
+export class WarmPlanner implements WarmStrategy {
   readonly signal: AbortSignal
   readonly log: Log
-  readonly coverage: Coverage
-  readonly refs = new WarmedRefs()
-  readonly #parts: PlanningParts
-  readonly #failures = new Map<string, Refusal>()
+  readonly coverage: WarmCoverageTracker
+  readonly refs = new WarmedGitRefTracker()
+  readonly #parts: WarmPlannerParts
+  readonly #failures = new Map<string, JobItemFailure>()
   readonly #endsAt: number
-  readonly #items = new Map<string, PlannedItem>()
+  readonly #items = new Map<string, WarmPlanItem>()
 
-  constructor(parts: PlanningParts, signal: AbortSignal, coverage: Coverage) {
+  constructor(parts: WarmPlannerParts, signal: AbortSignal, coverage: WarmCoverageTracker) {
     this.coverage = coverage
     this.#parts = parts
     this.signal = signal
@@ -63,14 +63,14 @@ export class Planning implements WarmWork {
     this.#endsAt = performance.now() + parts.limitMs
   }
 
-  get timeoutFailure(): Refusal | undefined {
+  get timeoutFailure(): JobItemFailure | undefined {
     if (performance.now() < this.#endsAt) return undefined
     const reason = 'not looked up: the dry run reached its time limit; name fewer items, or start the job'
     return { outcome: 'failed', reason }
   }
 
   /** All items so far, in the order of the request. */
-  get plan(): WarmPlan {
+  get plan(): WarmDryRunResult {
     const items = [...this.#items.values()]
     const sizes = items.filter(({ outcome }) => outcome === 'fetch').map(({ size }) => size)
     return {
@@ -82,10 +82,10 @@ export class Planning implements WarmWork {
   }
 
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(withPauses(items), { concurrency: CONCURRENCY, signal: this.signal }, work)
+    return forEachConcurrently(withEventLoopYields(items), { concurrency: CONCURRENCY, signal: this.signal }, work)
   }
 
-  recordFailure(item: string, failure: Refusal): void {
+  recordFailure(item: string, failure: JobItemFailure): void {
     const { outcome, reason } = failure
     if (!this.#items.has(item)) this.#failures.set(item, failure)
     this.#put({ item, outcome, ...(reason === undefined ? {} : { reason }) })
@@ -94,36 +94,36 @@ export class Planning implements WarmWork {
   async repository(address: RepositoryAddress): Promise<boolean> {
     const item = formatRepositoryAddress(address)
     const copy = await this.#parts.repositories?.find(address)
-    await orRefuse(this, item, async () => this.#putModule(address.host, item, copy?.bytes))
+    await runOrRecordFailure(this, item, async () => this.#putModule(address.host, item, copy?.bytes))
     return copy !== undefined
   }
 
   async module(id: ModuleId): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
     const item = formatModuleName(id)
-    return await orRefuse(this, item, async () => {
+    return await runOrRecordFailure(this, item, async () => {
       const record = await modules.find(view, id)
       this.#putModule(id.address.hostname, item, record?.state.size)
       return record
     })
   }
 
-  async packages(packages: readonly WarmPackage[]): Promise<void> {
-    await this.each(packages, (wanted) => orRefuse(this, wanted.name, () => this.#lookUpPackage(wanted)))
+  async packages(packages: readonly PackageToWarm[]): Promise<void> {
+    await this.each(packages, (wanted) => runOrRecordFailure(this, wanted.name, () => this.#lookUpPackage(wanted)))
     // The order of the request, not the order in which the look-ups ended.
     for (const { name } of packages) this.#moveToEnd(name)
   }
 
-  async #lookUpPackage(wanted: WarmPackage): Promise<void> {
+  async #lookUpPackage(wanted: PackageToWarm): Promise<void> {
     const { name, id, locks } = wanted
     const { providers, view } = this.#parts
     const cached = await providers.findArchive(view, id)
-    const digest = cached?.digest ?? (await providers.getArchiveDigest(view, id, originCall(this.signal)))
-    const hashAll = cached && (() => untilAborted(providers.hashArchive(cached), this.signal))
-    const mismatch = await findRejection(locks, digest, hashAll)
+    const digest = cached?.digest ?? (await providers.getArchiveDigest(view, id, createCancelableContext(this.signal)))
+    const hashAll = cached && (() => awaitUnlessAborted(providers.hashArchive(cached), this.signal))
+    const mismatch = await findLockFileMismatch(locks, digest, hashAll)
     if (mismatch !== undefined) {
-      const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
-      const conflict = explainRejection(wanted, mismatch, { published, work: this })
+      const published = await providers.listPublishedFiles(view, id, createCancelableContext(this.signal))
+      const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
       if (conflict !== undefined) return this.recordFailure(name, conflict)
     }
     this.#put(cached ? { item: name, outcome: 'held', size: cached.size } : { item: name, outcome: 'fetch' })
@@ -132,12 +132,12 @@ export class Planning implements WarmWork {
   /** `size` is undefined if the module or repository is not cached. @throws MirrorError `NOT_CACHED` */
   #putModule(host: string, item: string, size: number | undefined): void {
     const { sources, follows } = this.#parts
-    if (size === undefined && sources.isSealed(host)) throw notCached(item)
+    if (size === undefined && sources.isSealed(host)) throw notCachedError(item)
     const unknown = follows ? { reason: 'its dependencies are unknown until it is cached' } : {}
     this.#put(size === undefined ? { item, outcome: 'fetch', ...unknown } : { item, outcome: 'held', size })
   }
 
-  #put(item: PlannedItem): void {
+  #put(item: WarmPlanItem): void {
     if (!this.#items.has(item.item)) this.#items.set(item.item, item)
   }
 

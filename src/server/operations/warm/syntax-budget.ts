@@ -1,7 +1,7 @@
-import { Budget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { collectGarbage } from '../../../base/runtime/collect-garbage.ts'
-import { keptSyntax } from '../../../terraform/hcl/kept-syntax.ts'
-import type { WarmRequest } from './warm-request.ts'
+import { retainedSyntaxListener } from '../../../terraform/hcl/kept-syntax.ts'
+import type { WarmJobRequest } from './warm-request.ts'
 
 /** About 110 MB. */
 const TOTAL_NODES = 2_000_000
@@ -13,15 +13,19 @@ const LARGE_NODES = 200_000
 const WAIT_MS = 30_000
 
 /** Limits the memory for parsed files across all requests in progress. Running jobs are limited by count instead. */
-export class SyntaxBudget {
-  readonly #budget = new Budget({ name: 'the parsed files of warm requests', total: TOTAL_NODES, maxWaitMs: WAIT_MS })
+export class ParsedHclMemoryBudget {
+  readonly #budget = new ResourceBudget({
+    name: 'the parsed files of warm requests',
+    total: TOTAL_NODES,
+    maxWaitMs: WAIT_MS,
+  })
 
   /**
    * Runs `work` once the request's files fit, assuming one syntax node per character. When `work` calls `onParsed`, the
    * share shrinks to the actual node count. It grows with each module that is read afterward.
    * @throws MirrorError `OVERLOADED`, the signal's reason, or any error from `work`
    */
-  async run<T>(request: WarmRequest, signal: AbortSignal, work: (onParsed: () => void) => Promise<T>): Promise<T> {
+  async run<T>(request: WarmJobRequest, signal: AbortSignal, work: (onParsed: () => void) => Promise<T>): Promise<T> {
     let reserved = Object.values(request.configuration).reduce((sum, text) => sum + text.length, 0)
     let kept = 0
     let isRunning = true
@@ -37,7 +41,7 @@ export class SyntaxBudget {
       share.resize(findAmount())
     }
     try {
-      return await keptSyntax.run(onKept, work, onParsed)
+      return await retainedSyntaxListener.run(onKept, work, onParsed)
     } finally {
       isRunning = false
       if (kept > LARGE_NODES) await collectGarbage()

@@ -1,36 +1,39 @@
-import type { Needs, Origin } from '../../../terraform/hcl/needs.ts'
-import type { Client } from '../../../terraform/protocol/client-configuration.ts'
-import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import type { InitRequirements, RequirementLocation } from '../../../terraform/hcl/needs.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { carryOverLocks } from './carried-locks.ts'
-import { strongerOrigin } from './coverage.ts'
-import type { Lock } from './wanted-items.ts'
-import { parseWantedVersion, type WantedVersion, wantedByAll } from './wanted-version.ts'
+import { satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { deriveOpenTofuLockEntries } from './carried-locks.ts'
+import { pickLocationToReport } from './coverage.ts'
+import type { LocatedLockEntry } from './wanted-items.ts'
+import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from './wanted-version.ts'
 
 /** The constraints of all modules of a tree for one provider. */
 export interface RequiredProvider {
   readonly address: ProviderAddress
   /** Empty if any version will do. */
-  readonly wanted: readonly WantedVersion[]
-  readonly origin: Origin
+  readonly wanted: readonly RequestedVersion[]
+  readonly origin: RequirementLocation
 }
 
 /** The providers that the modules of one call tree require. */
-export class TreeProviders {
+export class CallTreeProviders {
   /** False for a single module: different configurations may call it, each with its own provider versions. */
   readonly isRoot: boolean
-  readonly #client: Client
-  readonly #written: Lock[] = []
-  readonly #required = new Map<string, { address: ProviderAddress; constraints: Set<string>; origin: Origin }>()
+  readonly #client: TerraformOrTofu
+  readonly #written: LocatedLockEntry[] = []
+  readonly #required = new Map<
+    string,
+    { address: ProviderAddress; constraints: Set<string>; origin: RequirementLocation }
+  >()
 
-  constructor(client: Client, isRoot: boolean) {
+  constructor(client: TerraformOrTofu, isRoot: boolean) {
     this.#client = client
     this.isRoot = isRoot
   }
 
   /** Adds the requirements of directories that are always used together. */
-  add({ providers, locked }: Needs): void {
+  add({ providers, locked }: InitRequirements): void {
     this.#written.push(...locked)
     for (const [name, group] of Map.groupBy(providers, ({ source }) => formatProviderAddress(source))) {
       const together = [...new Set(group.flatMap(({ constraint }) => constraint ?? []))].join(', ')
@@ -38,7 +41,11 @@ export class TreeProviders {
         const known = this.#required.get(name)
         const constraints = known?.constraints ?? new Set()
         if (together !== '') constraints.add(together)
-        this.#required.set(name, { address: each.source, constraints, origin: strongerOrigin(known?.origin, each) })
+        this.#required.set(name, {
+          address: each.source,
+          constraints,
+          origin: pickLocationToReport(known?.origin, each),
+        })
       }
     }
   }
@@ -47,26 +54,29 @@ export class TreeProviders {
    * The lock file entries that the client may install. Entries that no module requires count too, because the state may
    * need them. With `isClientCertain`, such entries are left out if they are from the other client's registry.
    */
-  locked({ isClientCertain = false } = {}): Lock[] {
+  locked({ isClientCertain = false } = {}): LocatedLockEntry[] {
     const isRequired = (address: ProviderAddress) => this.#required.has(formatProviderAddress(address))
-    const isOwn = ({ hostname }: ProviderAddress) => (clientOfRegistry(hostname) ?? this.#client) === this.#client
+    const isOwn = ({ hostname }: ProviderAddress) =>
+      (findClientByDefaultRegistry(hostname) ?? this.#client) === this.#client
     const written = this.#written.filter(({ address }) => !isClientCertain || isOwn(address) || isRequired(address))
-    const carried = (this.#client === 'tofu' ? carryOverLocks(this.#written) : []).filter(
+    const carried = (this.#client === 'tofu' ? deriveOpenTofuLockEntries(this.#written) : []).filter(
       ({ address }) => isRequired(address) || !isRequired({ ...address, hostname: DEFAULT_REGISTRIES.terraform }),
     )
     return [...written, ...carried.map((lock) => (isRequired(lock.address) ? lock : { ...lock, isUnused: true }))]
   }
 
   /** The entries of the lock file for required providers, and whether each satisfies the constraints. */
-  checkLocks(): { lock: Lock; wanted: WantedVersion; isSatisfied: boolean }[] {
+  checkLocks(): { lock: LocatedLockEntry; wanted: RequestedVersion; isSatisfied: boolean }[] {
     return this.locked().flatMap((lock) => {
       const required = this.#required.get(formatProviderAddress(lock.address))
       if (required === undefined) return []
-      const wanted = wantedByAll(Array.from(required.constraints, (text) => parseWantedVersion(text, 'provider')))
+      const wanted = intersectRequestedVersions(
+        Array.from(required.constraints, (text) => parseRequestedVersion(text, 'provider')),
+      )
       return {
         lock,
         wanted,
-        isSatisfied: required.constraints.size === 0 || satisfies(lock.version, wanted.constraint),
+        isSatisfied: required.constraints.size === 0 || satisfiesConstraint(lock.version, wanted.constraint),
       }
     })
   }
@@ -77,11 +87,11 @@ export class TreeProviders {
   unlocked(): RequiredProvider[] {
     const locked = this.locked()
     return [...this.#required].flatMap(([name, { address, constraints, origin }]) => {
-      const parsed = Array.from(constraints, (text) => parseWantedVersion(text, 'provider'))
+      const parsed = Array.from(constraints, (text) => parseRequestedVersion(text, 'provider'))
       const wanted = [...new Map(parsed.map((each) => [each.text, each])).values()]
-      const { constraint } = wantedByAll(wanted)
+      const { constraint } = intersectRequestedVersions(wanted)
       const isLocked = locked.some(
-        (lock) => formatProviderAddress(lock.address) === name && satisfies(lock.version, constraint),
+        (lock) => formatProviderAddress(lock.address) === name && satisfiesConstraint(lock.version, constraint),
       )
       return isLocked ? [] : [{ address, wanted, origin }]
     })

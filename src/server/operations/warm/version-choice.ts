@@ -1,56 +1,56 @@
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, isNotFound, MirrorError } from '../../../base/errors.ts'
-import { once } from '../../../base/once.ts'
+import { isMirrorError, isNotFoundError, MirrorError } from '../../../base/errors.ts'
+import { getOrCompute } from '../../../base/once.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { findTies, type Version } from '../../../terraform/protocol/versions/version.ts'
+import { findEquivalentVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
   findExactVersion,
-  newestMatching,
-  newestMatchingModule,
+  newestMatchingModuleVersion,
+  newestMatchingVersion,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { type CacheResult, originCall } from '../../mirror/call.ts'
-import type { Modules } from '../../mirror/modules/modules.ts'
-import { waitForOrigin } from '../../mirror/patience.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import { notCached, type Sources } from '../../mirror/upstreams.ts'
-import type { View } from '../../mirror/view.ts'
-import type { WantedModule } from './wanted-items.ts'
-import { LATEST, type WantedVersion } from './wanted-version.ts'
-import type { WarmWork } from './warm-work.ts'
+import { type CacheResult, createCancelableContext } from '../../mirror/call.ts'
+import type { ModuleService } from '../../mirror/modules/modules.ts'
+import { retryWhileOriginBusy } from '../../mirror/patience.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import { notCachedError, type UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { ModuleToWarm } from './wanted-items.ts'
+import { LATEST_STABLE_VERSION, type RequestedVersion } from './wanted-version.ts'
+import type { WarmStrategy } from './warm-work.ts'
 
 /** How long a slow origin gets before its last list is used. */
 const SLOW_MS = 5_000
 /** How long a job reuses a list. After that, it notices a changed policy or the end of an outage. */
 const REUSE_MS = 30_000
 
-type Work = Pick<WarmWork, 'signal' | 'coverage'>
+type Work = Pick<WarmStrategy, 'signal' | 'coverage'>
 type Listed = CacheResult<readonly Version[]>
 
-export interface VersionChoiceParts {
-  readonly providers: Pick<Providers, 'listVersions'>
-  readonly modules: Pick<Modules, 'listVersions'>
-  readonly view: View
+export interface WarmVersionResolverParts {
+  readonly providers: Pick<ProviderService, 'listVersions'>
+  readonly modules: Pick<ModuleService, 'listVersions'>
+  readonly view: CallerView
   /** What clients see under the current global policy. */
-  readonly clientView?: () => View | undefined
-  readonly sources: Sources
+  readonly clientView?: () => CallerView | undefined
+  readonly sources: UpstreamAvailability
   readonly now: () => number
 }
 
 /** Lists the versions that a view shows. */
-type ListVersions = (view: View, listedSince?: number) => Promise<Listed>
+type ListVersions = (view: CallerView, listedSince?: number) => Promise<Listed>
 
 /**
  * Chooses the versions of one job as a client of this mirror would. A version that the global policy hides is chosen
  * only if no other one matches.
  */
-export class VersionChoice {
-  readonly #parts: VersionChoiceParts
+export class WarmVersionResolver {
+  readonly #parts: WarmVersionResolverParts
   readonly #startedAt: number
   readonly #lists = new LRUCache<string, Promise<Listed>>({ max: 500, ttl: REUSE_MS, noUpdateTTL: true })
 
-  constructor(parts: VersionChoiceParts) {
+  constructor(parts: WarmVersionResolverParts) {
     this.#parts = parts
     this.#startedAt = parts.now()
   }
@@ -60,28 +60,28 @@ export class VersionChoice {
    * @throws MirrorError `VERSION_NOT_FOUND` with the newest version in its message, `NOT_CACHED` if sealed, or any
    *   error from `listVersions`
    */
-  async provider(address: ProviderAddress, wanted: WantedVersion, work: Work): Promise<Version> {
+  async provider(address: ProviderAddress, wanted: RequestedVersion, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
-      this.#parts.providers.listVersions(view, address, { ...originCall(work.signal), listedSince })
-    return await this.#choose(formatProviderAddress(address), list, wanted, newestMatching, work)
+      this.#parts.providers.listVersions(view, address, { ...createCancelableContext(work.signal), listedSince })
+    return await this.#choose(formatProviderAddress(address), list, wanted, newestMatchingVersion, work)
   }
 
   /** Like `provider`, for a module, and with the same errors. */
-  async module({ address, wanted }: WantedModule, work: Work): Promise<Version> {
+  async module({ address, wanted }: ModuleToWarm, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
-      this.#parts.modules.listVersions(view, address, { ...originCall(work.signal), listedSince })
-    return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModule, work)
+      this.#parts.modules.listVersions(view, address, { ...createCancelableContext(work.signal), listedSince })
+    return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModuleVersion, work)
   }
 
   async #choose(
     name: string,
     list: ListVersions,
-    wanted: WantedVersion,
-    choose: typeof newestMatching,
+    wanted: RequestedVersion,
+    choose: typeof newestMatchingVersion,
     { signal, coverage }: Work,
   ): Promise<Version> {
     const exact = findExactVersion(wanted.constraint)
-    const candidatesIn = ({ value }: Listed) => (exact === undefined ? value : findTies(value, exact))
+    const candidatesIn = ({ value }: Listed) => (exact === undefined ? value : findEquivalentVersions(value, exact))
     let listed = await this.#reuse(name, () => list(this.#parts.view))
     let candidates = candidatesIn(listed)
     const isSettled = exact !== undefined && choose(candidates, wanted.constraint) !== undefined
@@ -100,16 +100,17 @@ export class VersionChoice {
       return choose(candidatesIn(visible), wanted.constraint) ?? chosen
     }
     // Only the origin knows whether such a version exists.
-    if (this.#parts.sources.isSealed(name.slice(0, name.indexOf('/')))) throw notCached(`${name} ${wanted.text}`)
+    if (this.#parts.sources.isSealed(name.slice(0, name.indexOf('/')))) throw notCachedError(`${name} ${wanted.text}`)
     const newest = choose(listed.value, ANY_VERSION) ?? listed.value.at(-1)
-    const condition = wanted.text === LATEST.text ? 'that is not a pre-release' : `that matches ${wanted.text}`
+    const condition =
+      wanted.text === LATEST_STABLE_VERSION.text ? 'that is not a pre-release' : `that matches ${wanted.text}`
     const message = `${name} has no version ${condition}${newest === undefined ? '' : `; the newest is ${newest}`}`
     throw new MirrorError('VERSION_NOT_FOUND', message, { address: name, version: wanted.text })
   }
 
   /** Listing sorts and checks every version, so the items of one address share a list. A failure is not kept. */
   #reuse(key: string, list: () => Promise<Listed>): Promise<Listed> {
-    return once(this.#lists, key, list).catch((error: unknown) => {
+    return getOrCompute(this.#lists, key, list).catch((error: unknown) => {
       this.#lists.delete(key)
       throw error
     })
@@ -122,7 +123,9 @@ export class VersionChoice {
       listed = await list(this.#parts.view, this.#startedAt)
       if (listed.reason?.is('UPSTREAM_TIMEOUT')) throw listed.reason
     }
-    await waitForOrigin(attempt, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() => signal.throwIfAborted())
+    await retryWhileOriginBusy(attempt, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() =>
+      signal.throwIfAborted(),
+    )
     return listed
   }
 
@@ -134,7 +137,7 @@ export class VersionChoice {
     try {
       return await list(view)
     } catch (error) {
-      if (isNotFound(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return none
+      if (isNotFoundError(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return none
       throw error
     }
   }

@@ -1,9 +1,9 @@
-import { pause, withPauses } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency/pause.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
-import { LOCK_FILE, readLockFile } from '../../../terraform/hcl/lock-file.ts'
-import { startReading } from '../../../terraform/hcl/needs.ts'
-import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import { LOCK_FILE_NAME, readLockFile } from '../../../terraform/hcl/lock-file.ts'
+import { startRequirementScan } from '../../../terraform/hcl/needs.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { skipsLfsFiles } from '../../../terraform/protocol/git-lfs.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseItemAddress } from '../../../terraform/protocol/item-address.ts'
@@ -11,24 +11,24 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import type { NotCovered } from '../jobs/job.ts'
-import { findRepository } from './call-target.ts'
-import { carryOverLocks } from './carried-locks.ts'
-import { readConfigurations } from './configuration-tree.ts'
+import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
+import { parseRepositoryToWarm } from './call-target.ts'
+import { deriveOpenTofuLockEntries } from './carried-locks.ts'
+import { readWarmConfigurations } from './configuration-tree.ts'
 import type {
-  CallTree,
-  Lock,
-  Platforms,
-  WantedItems,
-  WantedModule,
-  WantedProvider,
-  WantedRepository,
+  LocatedLockEntry,
+  ModuleCallTree,
+  ModuleToWarm,
+  ParsedWarmRequest,
+  PlatformSelection,
+  ProviderToWarm,
+  RepositoryToWarm,
 } from './wanted-items.ts'
-import { parseWantedVersion } from './wanted-version.ts'
-import { clientsOf, type WarmRequest } from './warm-request.ts'
+import { parseRequestedVersion } from './wanted-version.ts'
+import { getRequestedClients, type WarmJobRequest } from './warm-request.ts'
 
 /** Used when the request names no platform. */
-const DEFAULT_PLATFORMS: Platforms = [{ os: 'linux', arch: 'amd64' }]
+const DEFAULT_PLATFORMS: PlatformSelection = [{ os: 'linux', arch: 'amd64' }]
 
 /**
  * Parses a warm request and all its files, until `signal` aborts. `defaultOrigin` is the host of addresses without one,
@@ -37,10 +37,10 @@ const DEFAULT_PLATFORMS: Platforms = [{ os: 'linux', arch: 'amd64' }]
  *   `CONFIGURATION_FILE_INVALID` with the file, line and reason if Terraform would reject a file
  */
 export async function parseWarmRequest(
-  request: WarmRequest,
+  request: WarmJobRequest,
   defaultOrigin: Hostname,
   signal: AbortSignal,
-): Promise<WantedItems> {
+): Promise<ParsedWarmRequest> {
   const problems: string[] = []
   const attempt = <T>(field: string, parse: () => T): T[] => {
     try {
@@ -52,35 +52,35 @@ export async function parseWarmRequest(
     }
   }
   const all = attempt('platforms', () => parsePlatforms(request.platforms))[0] ?? DEFAULT_PLATFORMS
-  const clients = clientsOf(request)
+  const clients = getRequestedClients(request)
   const attemptAll = async <T, U>(field: string, items: readonly T[], parse: (item: T) => U): Promise<U[]> =>
-    (await Array.fromAsync(withPauses(items), (each, n) => attempt(`${field}.${n}`, () => parse(each)))).flat()
+    (await Array.fromAsync(withEventLoopYields(items), (each, n) => attempt(`${field}.${n}`, () => parse(each)))).flat()
   const named = await Array.fromAsync(clients.length === 0 ? [undefined] : clients, async (client) => {
     const registry = client === undefined ? defaultOrigin : DEFAULT_REGISTRIES[client]
     const providers = await attemptAll('providers', request.providers, (each) => parseProvider(each, all, registry))
     const modules = await attemptAll('modules', request.modules, (each) => parseModule(each, registry))
     if (problems.length > 0) throw invalid(problems)
-    const trees = await Array.fromAsync(withPauses(distinctModules(modules)), (module): CallTree => {
+    const trees = await Array.fromAsync(withEventLoopYields(distinctModules(modules)), (module): ModuleCallTree => {
       const host = 'wanted' in module ? module.address.hostname : registry
-      const user = client ?? clientOfRegistry(host) ?? clientOfRegistry(registry) ?? 'terraform'
-      return { module, reading: startReading({ client: user, defaultOrigin, signal }) }
+      const user = client ?? findClientByDefaultRegistry(host) ?? findClientByDefaultRegistry(registry) ?? 'terraform'
+      return { module, reading: startRequirementScan({ client: user, defaultOrigin, signal }) }
     })
     return { providers, trees }
   })
-  const byFile: Lock[][] = []
+  const byFile: LocatedLockEntry[][] = []
   for (const [n, text] of request.lockFiles.entries()) {
-    const file = request.lockFiles.length === 1 ? LOCK_FILE : `lock file ${n + 1}`
+    const file = request.lockFiles.length === 1 ? LOCK_FILE_NAME : `lock file ${n + 1}`
     byFile.push((await readLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
-    await pause({ signal })
+    await yieldToEventLoop({ signal })
   }
   const locked = byFile.flat()
   const lacksConstraints = clients.includes('tofu') && Object.keys(request.configuration).length === 0
   return {
     providers: named.flatMap(({ providers }) => providers),
-    locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(carryOverLocks)] : locked,
+    locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(deriveOpenTofuLockEntries)] : locked,
     namesClients: clients.length > 0,
     trees: [
-      ...(await readConfigurations(request, { locked, defaultOrigin }, signal)),
+      ...(await readWarmConfigurations(request, { locked, defaultOrigin }, signal)),
       ...named.flatMap(({ trees }) => trees),
     ],
     notCovered: [
@@ -94,7 +94,7 @@ export async function parseWarmRequest(
 }
 
 /** The entries of a lock file of Terraform for which OpenTofu chooses a new version. */
-function reportDroppedLocks(locks: readonly Lock[]): NotCovered[] {
+function reportDroppedLocks(locks: readonly LocatedLockEntry[]): ReadonlyUncoveredDependency[] {
   if (locks.some(({ address }) => address.hostname === DEFAULT_REGISTRIES.tofu)) return []
   return locks
     .filter(({ address }) => address.hostname === DEFAULT_REGISTRIES.terraform && address.namespace !== 'hashicorp')
@@ -107,25 +107,25 @@ function reportDroppedLocks(locks: readonly Lock[]): NotCovered[] {
 }
 
 function parseProvider(
-  { source, version, platforms }: WarmRequest['providers'][number],
-  all: Platforms,
+  { source, version, platforms }: WarmJobRequest['providers'][number],
+  all: PlatformSelection,
   defaultOrigin: Hostname,
-): WantedProvider {
+): ProviderToWarm {
   const { kind, address } = parseItemAddress(source, defaultOrigin)
   if (kind !== 'provider') throw wrongAddressKindError('provider', source)
   return {
     address,
-    wanted: parseWantedVersion(version, 'provider'),
+    wanted: parseRequestedVersion(version, 'provider'),
     platforms: platforms === undefined || platforms.length === 0 ? all : parsePlatforms(platforms),
   }
 }
 
 function parseModule(
-  { source, version }: WarmRequest['modules'][number],
+  { source, version }: WarmJobRequest['modules'][number],
   defaultOrigin: Hostname,
-): WantedModule | WantedRepository {
+): ModuleToWarm | RepositoryToWarm {
   if (isRepositoryName(source)) {
-    const call = findRepository(source)
+    const call = parseRepositoryToWarm(source)
     if (call === undefined) throw wrongAddressKindError('git repository', source)
     return version === 'latest' ? call : { ...call, ref: version }
   }
@@ -134,19 +134,19 @@ function parseModule(
   if (kind !== 'module') throw wrongAddressKindError('registry module', source)
   return {
     address,
-    wanted: parseWantedVersion(version, 'module'),
+    wanted: parseRequestedVersion(version, 'module'),
     subfolder: directories.length === 0 ? undefined : directories.join('/'),
   }
 }
 
-function parsePlatforms(texts: readonly string[]): Platforms {
+function parsePlatforms(texts: readonly string[]): PlatformSelection {
   if (texts.length === 0) return DEFAULT_PLATFORMS
   if (texts.includes('*')) return 'all'
   return [...new Set(texts)].map(parsePlatform)
 }
 
-function distinctModules(modules: readonly (WantedModule | WantedRepository)[]): (WantedModule | WantedRepository)[] {
-  const key = ({ address, wanted, subfolder }: WantedModule): string =>
+function distinctModules(modules: readonly (ModuleToWarm | RepositoryToWarm)[]): (ModuleToWarm | RepositoryToWarm)[] {
+  const key = ({ address, wanted, subfolder }: ModuleToWarm): string =>
     `${formatModuleAddress(address)} ${wanted.text} ${subfolder ?? '*'}`
   return [...new Map(modules.map((module) => ['wanted' in module ? key(module) : module, module])).values()]
 }

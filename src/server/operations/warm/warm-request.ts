@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import type { Client } from '../../../terraform/protocol/client-configuration.ts'
-import { NotCoveredRecord } from '../jobs/job-journal.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { storedUncoveredDependencySchema } from '../jobs/job-journal.ts'
 
 const platforms = z.array(z.string())
 const client = z.enum(['terraform', 'tofu'])
 
 /** What to warm, as the admin API received it and the journal of the job stores it. The admin API checks the limits. */
-export const WarmRequest = z.object({
+export const WarmJobRequest = z.object({
   providers: z.array(z.object({ source: z.string(), version: z.string(), platforms: platforms.optional() })),
   modules: z.array(z.object({ source: z.string(), version: z.string() })),
   lockFiles: z.array(z.string()),
@@ -18,7 +18,7 @@ export const WarmRequest = z.object({
       links: z.record(z.string(), z.string()).optional(),
       environment: z.record(z.string(), z.string()).optional(),
       optional: z.array(z.string()).optional(),
-      notCovered: z.array(NotCoveredRecord).optional(),
+      notCovered: z.array(storedUncoveredDependencySchema).optional(),
     })
     .optional(),
   client: client.optional(),
@@ -27,9 +27,9 @@ export const WarmRequest = z.object({
   followModules: z.boolean(),
   pin: z.string().optional(),
 })
-export type WarmRequest = z.infer<typeof WarmRequest>
+export type WarmJobRequest = z.infer<typeof WarmJobRequest>
 
 /** The clients that a request names; empty if it leaves that to the files. */
-export function clientsOf({ client, clients = [] }: WarmRequest): Client[] {
+export function getRequestedClients({ client, clients = [] }: WarmJobRequest): TerraformOrTofu[] {
   return [...new Set(client === undefined ? clients : [client, ...clients])]
 }

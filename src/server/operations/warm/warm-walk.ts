@@ -1,44 +1,48 @@
-import type { Origin } from '../../../terraform/hcl/needs.ts'
+import type { RequirementLocation } from '../../../terraform/hcl/needs.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import { originCall } from '../../mirror/call.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import type { View } from '../../mirror/view.ts'
-import { NAMED, strongerOrigin } from './coverage.ts'
-import { ModuleWalk, type ModuleWalkParts } from './module-walk.ts'
-import type { RequiredProvider, TreeProviders } from './tree-providers.ts'
-import type { VersionChoice } from './version-choice.ts'
-import type { Lock, Platforms, WantedItems } from './wanted-items.ts'
-import { wantedByAll } from './wanted-version.ts'
-import { orRefuse, type WarmWork } from './warm-work.ts'
+import { createCancelableContext } from '../../mirror/call.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { NO_SOURCE_LOCATION, pickLocationToReport } from './coverage.ts'
+import { ModuleCallWalker, type ModuleCallWalkerParts } from './module-walk.ts'
+import type { CallTreeProviders, RequiredProvider } from './tree-providers.ts'
+import type { WarmVersionResolver } from './version-choice.ts'
+import type { LocatedLockEntry, ParsedWarmRequest, PlatformSelection } from './wanted-items.ts'
+import { intersectRequestedVersions } from './wanted-version.ts'
+import { runOrRecordFailure, type WarmStrategy } from './warm-work.ts'
 
-export interface WarmWalkParts extends ModuleWalkParts {
-  readonly versionResolver: VersionChoice
-  readonly providers: Pick<Providers, 'listPackages' | 'getDownload'>
-  readonly view: View
+export interface WarmWalkParts extends ModuleCallWalkerParts {
+  readonly versionResolver: WarmVersionResolver
+  readonly providers: Pick<ProviderService, 'listPackages' | 'getDownload'>
+  readonly view: CallerView
 }
 
 /** A provider whose version is to be chosen. */
 interface Choice extends RequiredProvider {
   /** True if each constraint may get its own version where no version satisfies all of them. */
   readonly separable: boolean
-  readonly platforms: Platforms
+  readonly platforms: PlatformSelection
 }
 
 /** Applies `work` to every requested item: first modules and their dependencies, then provider packages. */
-export async function walkWanted(wanted: WantedItems, work: WarmWork, parts: WarmWalkParts): Promise<void> {
+export async function walkWarmRequest(
+  wanted: ParsedWarmRequest,
+  work: WarmStrategy,
+  parts: WarmWalkParts,
+): Promise<void> {
   await new WarmWalk(wanted, work, parts).run()
 }
 
 class WarmWalk {
-  readonly #request: WantedItems
-  readonly #work: WarmWork
+  readonly #request: ParsedWarmRequest
+  readonly #work: WarmStrategy
   readonly #parts: WarmWalkParts
-  readonly #packages = new Map<string, { id: PackageId; locks: Lock[] }>()
+  readonly #packages = new Map<string, { id: PackageId; locks: LocatedLockEntry[] }>()
 
-  constructor(wanted: WantedItems, work: WarmWork, parts: WarmWalkParts) {
+  constructor(wanted: ParsedWarmRequest, work: WarmStrategy, parts: WarmWalkParts) {
     this.#request = wanted
     this.#work = work
     this.#parts = parts
@@ -48,7 +52,9 @@ class WarmWalk {
     const { locked, platforms, trees, followModules, needsLfs, namesClients } = this.#request
     for (const { item, file, reason } of this.#request.notCovered)
       if (item !== undefined) this.#work.recordFailure(item, { outcome: 'failed', reason: `${file}: ${reason}` })
-    const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules, needsLfs }).walk(trees)
+    const walked = await new ModuleCallWalker(this.#parts, { work: this.#work, follows: followModules, needsLfs }).walk(
+      trees,
+    )
     this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
     await this.#work.each(locks, (lock) => this.#addPackages({ ...lock, platforms, origin: lock }, lock))
@@ -57,7 +63,7 @@ class WarmWalk {
   }
 
   /** A root has a tree for each client and each outcome of unknown conditions, so one tree that fits is enough. */
-  #reportOutdatedLocks(trees: readonly TreeProviders[]): void {
+  #reportOutdatedLocks(trees: readonly CallTreeProviders[]): void {
     const checks = trees.flatMap((tree) => tree.checkLocks())
     for (const group of Map.groupBy(checks, ({ lock }) => `${lock.file}:${lock.line}`).values()) {
       if (group.some(({ isSatisfied }) => isSatisfied)) continue
@@ -77,17 +83,17 @@ class WarmWalk {
   }
 
   /** The distinct provider requirements of the whole request. */
-  #choices(trees: readonly TreeProviders[]): Iterable<Choice> {
+  #choices(trees: readonly CallTreeProviders[]): Iterable<Choice> {
     const { providers, platforms } = this.#request
     const choices = new Map<string, Choice>()
     const add = (choice: Choice): void => {
       const texts = choice.wanted.map(({ text }) => text).sort()
       const where = choice.platforms === 'all' ? ['*'] : choice.platforms.map(formatPlatform)
       const key = JSON.stringify([formatProviderAddress(choice.address), texts, choice.separable, where])
-      choices.set(key, { ...choice, origin: strongerOrigin(choices.get(key)?.origin, choice.origin) })
+      choices.set(key, { ...choice, origin: pickLocationToReport(choices.get(key)?.origin, choice.origin) })
     }
     for (const { wanted, ...provider } of providers)
-      add({ origin: NAMED, ...provider, wanted: [wanted], separable: false })
+      add({ origin: NO_SOURCE_LOCATION, ...provider, wanted: [wanted], separable: false })
     for (const tree of trees)
       for (const required of tree.unlocked()) add({ ...required, separable: !tree.isRoot, platforms })
     return choices.values()
@@ -97,7 +103,7 @@ class WarmWalk {
     const { address, origin } = provider
     const { versionResolver } = this.#parts
     const { signal, coverage } = this.#work
-    const all = wantedByAll(wanted)
+    const all = intersectRequestedVersions(wanted)
     const separately = separable && wanted.length > 1
     if (separately) {
       const version = await versionResolver.provider(address, all, this.#work).catch(() => undefined)
@@ -106,7 +112,9 @@ class WarmWalk {
     }
     for (const each of separately ? wanted : [all]) {
       const name = coverage.addRequirement(`${formatProviderAddress(address)} ${each.text}`, origin)
-      const version = await orRefuse(this.#work, name, () => versionResolver.provider(address, each, this.#work))
+      const version = await runOrRecordFailure(this.#work, name, () =>
+        versionResolver.provider(address, each, this.#work),
+      )
       if (version !== undefined) await this.#addPackages({ ...provider, version })
     }
   }
@@ -117,14 +125,14 @@ class WarmWalk {
       version,
       platforms,
       origin,
-    }: { address: ProviderAddress; version: Version; platforms: Platforms; origin: Origin },
-    lock?: Lock,
+    }: { address: ProviderAddress; version: Version; platforms: PlatformSelection; origin: RequirementLocation },
+    lock?: LocatedLockEntry,
   ): Promise<void> {
     const { coverage } = this.#work
     const name = coverage.addRequirement(formatReleaseName({ address, version }), origin)
     const chosen =
       platforms === 'all'
-        ? await orRefuse(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
+        ? await runOrRecordFailure(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
         : platforms
     for (const platform of chosen ?? []) {
       const item = coverage.addRequirement(`${name} ${formatPlatform(platform)}`, origin)
@@ -136,7 +144,7 @@ class WarmWalk {
 
   async #listPublishedPlatforms(id: ReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
-    const call = () => originCall(this.#work.signal)
+    const call = () => createCancelableContext(this.#work.signal)
     let listed = await providers.listPackages(view, id, call())
     const derived = listed.outcome === 'hit' ? listed.value.filter((each) => each.derived) : []
     // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.

@@ -3,11 +3,11 @@ import type { Log } from '../../../base/log.ts'
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { ModuleId, PackageId } from '../../cache/item-name.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
-import { waitForOrigin } from '../../mirror/patience.ts'
-import type { Coverage } from './coverage.ts'
-import { type Refusal, refusalOf } from './outcomes.ts'
-import type { Lock } from './wanted-items.ts'
-import type { WarmedRefs } from './warmed-refs.ts'
+import { retryWhileOriginBusy } from '../../mirror/patience.ts'
+import type { WarmCoverageTracker } from './coverage.ts'
+import { type JobItemFailure, toJobItemFailure } from './outcomes.ts'
+import type { LocatedLockEntry } from './wanted-items.ts'
+import type { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** A job can wait much longer than a client request. */
 const RATE_LIMIT_MS = 3_600_000
@@ -15,34 +15,34 @@ const RATE_LIMIT_MS = 3_600_000
 const SLOW_MS = 60_000
 
 /** A provider package, and the lock files that must accept it. */
-export interface WarmPackage {
+export interface PackageToWarm {
   readonly name: string
   readonly id: PackageId
-  readonly locks: readonly Lock[]
+  readonly locks: readonly LocatedLockEntry[]
 }
 
 /** What to do with each requested item: a job fetches it, and a dry run only looks it up. */
-export interface WarmWork {
+export interface WarmStrategy {
   /** Aborts all work. */
   readonly signal: AbortSignal
   readonly log: Log
-  readonly coverage: Coverage
-  readonly refs: WarmedRefs
+  readonly coverage: WarmCoverageTracker
+  readonly refs: WarmedGitRefTracker
   /** Why no further item is looked up; undefined as long as there is time. */
-  readonly timeoutFailure?: Refusal | undefined
+  readonly timeoutFailure?: JobItemFailure | undefined
   /**
    * Runs `work` for each item, a few at a time.
    * @throws any error from `work`, or the signal's reason
    */
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void>
   /** Records why an item cannot be cached. */
-  recordFailure(item: string, failure: Refusal): void
+  recordFailure(item: string, failure: JobItemFailure): void
   /** Handles a git repository that this mirror serves. Returns true if it is cached afterwards. */
   repository(address: RepositoryAddress): Promise<boolean>
   /** Handles a module version. Returns its record if it is cached afterwards, so that its calls can be read. */
   module(id: ModuleId): Promise<ModuleRecord | undefined>
   /** Handles all provider packages of the request. Called once, without duplicates. */
-  packages(packages: readonly WarmPackage[]): Promise<void>
+  packages(packages: readonly PackageToWarm[]): Promise<void>
 }
 
 /**
@@ -50,17 +50,21 @@ export interface WarmWork {
  * returns undefined.
  * @throws the reason of `work.signal`
  */
-export async function orRefuse<T>(work: WarmWork, item: string, action: () => Promise<T>): Promise<T | undefined> {
+export async function runOrRecordFailure<T>(
+  work: WarmStrategy,
+  item: string,
+  action: () => Promise<T>,
+): Promise<T | undefined> {
   if (work.timeoutFailure !== undefined) {
     work.recordFailure(item, work.timeoutFailure)
     return undefined
   }
   try {
-    return await waitForOrigin(action, { rateLimitMs: RATE_LIMIT_MS, slowMs: SLOW_MS, signal: work.signal })
+    return await retryWhileOriginBusy(action, { rateLimitMs: RATE_LIMIT_MS, slowMs: SLOW_MS, signal: work.signal })
   } catch (error) {
     work.signal.throwIfAborted()
     if (!isMirrorError(error)) work.log.error({ item, err: error }, 'could not warm an item')
-    work.recordFailure(item, refusalOf(error))
+    work.recordFailure(item, toJobItemFailure(error))
     return undefined
   }
 }

@@ -1,27 +1,27 @@
-import type { PlannedItem } from '../../../admin-api/warm.ts'
-import { withPauses } from '../../../base/concurrency/pause.ts'
+import type { WarmPlanItem } from '../../../admin-api/warm.ts'
+import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { Modules } from '../../mirror/modules/modules.ts'
-import type { Providers } from '../../mirror/providers/providers.ts'
-import type { Sources } from '../../mirror/upstreams.ts'
-import type { View } from '../../mirror/view.ts'
-import type { JobContext, JobKind } from '../jobs/job-kind.ts'
-import type { Pins } from '../pins.ts'
+import type { ModuleService } from '../../mirror/modules/modules.ts'
+import type { ProviderService } from '../../mirror/providers/providers.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { JobContext, JobHandler } from '../jobs/job-kind.ts'
+import type { PinSetOperations } from '../pins.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
-import { Coverage } from './coverage.ts'
-import { Fetching } from './fetching.ts'
-import { addPinnedPrograms } from './pinned-programs.ts'
-import { Planning, type WarmPlan } from './planning.ts'
-import { SyntaxBudget } from './syntax-budget.ts'
-import { VersionChoice } from './version-choice.ts'
-import type { WantedItems } from './wanted-items.ts'
-import { WarmRequest } from './warm-request.ts'
+import { WarmCoverageTracker } from './coverage.ts'
+import { WarmFetcher } from './fetching.ts'
+import { addProgramsFromVersionFiles } from './pinned-programs.ts'
+import { type WarmDryRunResult, WarmPlanner } from './planning.ts'
+import { ParsedHclMemoryBudget } from './syntax-budget.ts'
+import { WarmVersionResolver } from './version-choice.ts'
+import type { ParsedWarmRequest } from './wanted-items.ts'
+import { WarmJobRequest } from './warm-request.ts'
 import { parseWarmRequest } from './warm-request-parser.ts'
-import { walkWanted } from './warm-walk.ts'
-import type { WarmWork } from './warm-work.ts'
+import { walkWarmRequest } from './warm-walk.ts'
+import type { WarmStrategy } from './warm-work.ts'
 
 /** Time limit for parsing one request. */
 const CHECK_MS = 5 * 60_000
@@ -29,9 +29,9 @@ const CHECK_MS = 5 * 60_000
 /** A dry run ends within one request, for which clients wait. */
 const PLAN_MS = 60_000
 
-export interface WarmParts {
-  readonly providers: Providers
-  readonly modules: Modules
+export interface CacheWarmerParts {
+  readonly providers: ProviderService
+  readonly modules: ModuleService
   /** Undefined if no git repositories are served. */
   readonly repositories?: RepositoryOperations | undefined
   readonly calls: Pick<ModuleCallsReader, 'open'>
@@ -39,17 +39,17 @@ export interface WarmParts {
   readonly defaultOrigin: Hostname
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
-  readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
+  readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
   /** Items that it hides are not warmed. */
-  readonly view: View
+  readonly view: CallerView
   /** What clients see under the current global policy. */
-  readonly clientView?: () => View | undefined
+  readonly clientView?: () => CallerView | undefined
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
   /** As in `ServerOptions`. */
   readonly impliesPrograms?: boolean | undefined
-  readonly pinSets?: Pick<Pins, 'putResult'>
-  readonly sources: Sources
+  readonly pinSets?: Pick<PinSetOperations, 'putResult'>
+  readonly sources: UpstreamAvailability
   readonly now: () => number
   readonly log: Log
   /** The time limit of a dry run, in milliseconds; 60,000 by default. */
@@ -60,17 +60,17 @@ export interface WarmParts {
  * Caches providers and modules before anyone requests them: single ones, or everything that lock files and a
  * configuration need. It fetches them as clients do, so the same checks apply.
  */
-export class Warm {
-  readonly #parts: WarmParts
-  readonly #memoryBudget = new SyntaxBudget()
+export class CacheWarmer {
+  readonly #parts: CacheWarmerParts
+  readonly #memoryBudget = new ParsedHclMemoryBudget()
   /** The job kind `warm`. */
-  readonly kind: JobKind<WarmRequest>
+  readonly kind: JobHandler<WarmJobRequest>
 
-  constructor(parts: WarmParts) {
+  constructor(parts: CacheWarmerParts) {
     this.#parts = parts
     this.kind = {
       kind: 'warm',
-      request: WarmRequest,
+      request: WarmJobRequest,
       check: (request) => this.#check(request),
       run: (request, job) => this.#run(request, job),
     }
@@ -81,7 +81,7 @@ export class Warm {
    * that cannot be looked up within a minute are `failed`, with that reason.
    * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`, `OVERLOADED`, or the signal's reason
    */
-  plan(request: WarmRequest, signal: AbortSignal): Promise<WarmPlan> {
+  plan(request: WarmJobRequest, signal: AbortSignal): Promise<WarmDryRunResult> {
     return this.#memoryBudget.run(request, signal, async (onParsed) => {
       const parsed = await this.#parse(request, signal)
       onParsed()
@@ -89,17 +89,17 @@ export class Warm {
     })
   }
 
-  async #plan(parsed: WantedItems, signal: AbortSignal): Promise<WarmPlan> {
+  async #plan(parsed: ParsedWarmRequest, signal: AbortSignal): Promise<WarmDryRunResult> {
     const { planLimitMs: limitMs = PLAN_MS } = this.#parts
-    const planner = new Planning(
+    const planner = new WarmPlanner(
       { ...this.#parts, follows: parsed.followModules, limitMs },
       signal,
-      new Coverage(parsed),
+      new WarmCoverageTracker(parsed),
     )
     await this.#walk(parsed, planner)
-    const items: PlannedItem[] = []
+    const items: WarmPlanItem[] = []
     const { plan } = planner
-    for await (const planned of withPauses(plan.items)) {
+    for await (const planned of withEventLoopYields(plan.items)) {
       const isAvailable = planned.outcome === 'fetch' || planned.outcome === 'held'
       const reason = isAvailable
         ? await this.#parts.findHiddenReason?.(planned.item, { queriesOrigin: false })
@@ -109,7 +109,7 @@ export class Warm {
     return { ...plan, items }
   }
 
-  async #check(request: WarmRequest): Promise<void> {
+  async #check(request: WarmJobRequest): Promise<void> {
     // Among several roots, an invalid one does not invalidate the request, so they need not be read twice.
     const hasSeveral = (request.configurationRoots?.length ?? 1) > 1
     const checked = hasSeveral ? { ...request, configurationRoots: [] } : request
@@ -117,9 +117,9 @@ export class Warm {
     await this.#memoryBudget.run(checked, signal, async () => void (await this.#parse(checked, signal)))
   }
 
-  async #run(request: WarmRequest, job: JobContext): Promise<void> {
+  async #run(request: WarmJobRequest, job: JobContext): Promise<void> {
     const parsed = await this.#parse(request, job.signal)
-    const fetcher = new Fetching(job, this.#parts, new Coverage(parsed))
+    const fetcher = new WarmFetcher(job, this.#parts, new WarmCoverageTracker(parsed))
     await this.#walk(parsed, fetcher)
     await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
@@ -133,13 +133,15 @@ export class Warm {
     job.report(fetcher.coverage.report(fetcher.failures))
   }
 
-  async #parse(request: WarmRequest, signal: AbortSignal): Promise<WantedItems> {
+  async #parse(request: WarmJobRequest, signal: AbortSignal): Promise<ParsedWarmRequest> {
     const { defaultOrigin, view, impliesPrograms = false } = this.#parts
     const parsed = await parseWarmRequest(request, defaultOrigin, signal)
-    return view.servesPrograms?.() ? addPinnedPrograms(parsed, request.configuration, impliesPrograms) : parsed
+    return view.servesPrograms?.()
+      ? addProgramsFromVersionFiles(parsed, request.configuration, impliesPrograms)
+      : parsed
   }
 
-  #walk(parsed: WantedItems, work: WarmWork): Promise<void> {
-    return walkWanted(parsed, work, { ...this.#parts, versionResolver: new VersionChoice(this.#parts) })
+  #walk(parsed: ParsedWarmRequest, work: WarmStrategy): Promise<void> {
+    return walkWarmRequest(parsed, work, { ...this.#parts, versionResolver: new WarmVersionResolver(this.#parts) })
   }
 }

@@ -1,15 +1,15 @@
 import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
-import type { FoundRef } from '../../upstream/repository-copies.ts'
-import type { NotCovered } from '../jobs/job.ts'
+import type { GitRefLookupResult } from '../../upstream/repository-copies.ts'
+import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
-import type { WantedRepository } from './wanted-items.ts'
+import type { RepositoryToWarm } from './wanted-items.ts'
 
 /** The git refs that one walk has used. Each has one commit, even if it moves during the walk. */
-export class WarmedRefs {
+export class WarmedGitRefTracker {
   readonly #refs = new Map<string, { readonly item: string; readonly ref: PinnedRef }>()
 
   /** Returns the commit that counts. `item` is the repository as the job names it. */
-  add(item: string, { isInClone: _, ...found }: FoundRef & PinnedRef): string {
+  add(item: string, { isInClone: _, ...found }: GitRefLookupResult & PinnedRef): string {
     const key = `${found.repository} ${found.ref}`
     const ref = { ...found, ...this.#refs.get(key)?.ref }
     this.#refs.set(key, { item, ref })
@@ -24,10 +24,10 @@ export class WarmedRefs {
 
 /** Why `init` cannot install a ref that exists, with or without the mirror. `file` has the call. */
 export function explainUnusableRef(
-  { ref, subfolder, isShallow }: WantedRepository,
-  found: FoundRef,
+  { ref, subfolder, isShallow }: RepositoryToWarm,
+  found: GitRefLookupResult,
   file: string,
-): Pick<NotCovered, 'reason' | 'remedy'> | undefined {
+): Pick<ReadonlyUncoveredDependency, 'reason' | 'remedy'> | undefined {
   // Git fetches the commit of a submodule by its ID.
   if (ref === undefined || subfolder === undefined) return undefined
   const isCommit = found.ref === found.commit

@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { each } from '../../../base/concurrency/each.ts'
+import { forEachConcurrently } from '../../../base/concurrency/each.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Bucket } from './bucket.ts'
-import type { BucketWaits } from './bucket-waits.ts'
-import { type SignedRecords, skipInvalid } from './signed-records.ts'
+import type { BucketRetryPolicy } from './bucket-waits.ts'
+import { type SignedRecordStore, skipInvalidRecord } from './signed-records.ts'
 
 const KEY = ['deletions']
 const CONCURRENCY = 8
@@ -16,10 +16,10 @@ const ANNOUNCEMENT_TTL_MS = 7 * 24 * 3_600_000
 /** By a random id. `at` is on the clock of the bucket. */
 const AnnouncementsSchema = z.record(z.string(), z.object({ at: z.number(), names: z.array(z.string()) }))
 
-export interface AnnouncedDeletionsParts {
+export interface BucketDeletionCoordinatorParts {
   readonly bucket: Bucket
-  readonly records: SignedRecords
-  readonly waits: BucketWaits
+  readonly records: SignedRecordStore
+  readonly waits: BucketRetryPolicy
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -30,16 +30,16 @@ export interface AnnouncedDeletionsParts {
  * docs/internals/adr/0024-deletions-are-announced.md explains why that is enough.
  * Methods throw MirrorError `BUCKET_UNAVAILABLE` and `BUCKET_REFUSED`.
  */
-export class AnnouncedDeletions {
-  readonly #parts: AnnouncedDeletionsParts
+export class BucketDeletionCoordinator {
+  readonly #parts: BucketDeletionCoordinatorParts
 
-  constructor(parts: AnnouncedDeletionsParts) {
+  constructor(parts: BucketDeletionCoordinatorParts) {
     this.#parts = parts
   }
 
   /** The announced objects. They may be deleted at any time, even if they are written again now. */
   async read(): Promise<ReadonlySet<string>> {
-    const announcements = (await this.#parts.records.read(KEY, AnnouncementsSchema).catch(skipInvalid)) ?? {}
+    const announcements = (await this.#parts.records.read(KEY, AnnouncementsSchema).catch(skipInvalidRecord)) ?? {}
     return new Set(Object.values(announcements).flatMap(({ at, names }) => (this.#isExpired(at) ? [] : names)))
   }
 
@@ -55,7 +55,7 @@ export class AnnouncedDeletions {
     const inFlight = new Set<string>()
     try {
       const chosen = await decide()
-      await each(chosen, { concurrency: CONCURRENCY, signal }, async (name) => {
+      await forEachConcurrently(chosen, { concurrency: CONCURRENCY, signal }, async (name) => {
         inFlight.add(name)
         let requests = 0
         const { isRepeated } = await waits.retryUntilOutageTimeout(() => {

@@ -1,28 +1,28 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import { type BlobStore, blobBytes, type IncomingBlob } from '../blob-store.ts'
-import type { AnnouncedDeletions } from './announced-deletions.ts'
-import type { Bucket, BucketObserver, ObjectBody, ObjectStat, UploadSource } from './bucket.ts'
-import type { BucketWaits } from './bucket-waits.ts'
-import { EarlyUpload, PART_BYTES } from './early-upload.ts'
-import { readObject } from './read-object.ts'
+import { type BlobStore, type IncomingBlob, readBlobChunks } from '../blob-store.ts'
+import type { BucketDeletionCoordinator } from './announced-deletions.ts'
+import type { Bucket, BucketObjectBody, BucketObjectStat, BucketObserver, BucketUploadSource } from './bucket.ts'
+import type { BucketRetryPolicy } from './bucket-waits.ts'
+import { StreamingBlobUpload, UPLOAD_PART_BYTES } from './early-upload.ts'
+import { streamBucketObject } from './read-object.ts'
 
 /** A blob without a record may be deleted from this age on. Modules and bundles are uploaded before their records. */
-export const ORPHAN_AGE_MS = 10 * 60_000
+export const MIN_ORPHAN_BLOB_AGE_MS = 10 * 60_000
 /** How often `ensureStored` uploads a blob that keeps getting deleted. */
 const MAX_UPLOADS = 3
 /** For more blobs than this, listing all of them takes fewer requests. */
 const MAX_SINGLE_LISTINGS = 20
 
 /** An object with a blob's bytes. A spare is a second copy, written while the main object's deletion is announced. */
-export interface BlobObject extends Pick<ObjectStat, 'name' | 'size' | 'modifiedAt'> {
+export interface BucketBlobObject extends Pick<BucketObjectStat, 'name' | 'size' | 'modifiedAt'> {
   readonly digest: string
 }
 
-export interface UploadOptions {
+export interface BlobUploadOptions {
   /** By default, the blob of this replica. */
-  readonly source?: UploadSource
+  readonly source?: BucketUploadSource
   /** Gets the size of each chunk. */
   readonly onBytes?: (count: number) => void
   /**
@@ -32,10 +32,10 @@ export interface UploadOptions {
   readonly renew?: boolean
 }
 
-export interface BucketBlobsParts {
+export interface BucketBlobStoreParts {
   readonly bucket: Bucket
-  readonly deletions: AnnouncedDeletions
-  readonly waits: BucketWaits
+  readonly deletions: BucketDeletionCoordinator
+  readonly waits: BucketRetryPolicy
   /** The blobs of this replica. */
   readonly blobs: BlobStore
   /** A larger object counts as absent. */
@@ -49,11 +49,11 @@ export interface BucketBlobsParts {
  * digests. Only deletions wait for a bucket that is down. Every method throws MirrorError `BUCKET_UNAVAILABLE`,
  * `BUCKET_REFUSED` or `STORAGE_*`.
  */
-export class BucketBlobs {
-  readonly #parts: BucketBlobsParts
-  readonly #early = new Map<string, EarlyUpload>()
+export class BucketBlobStore {
+  readonly #parts: BucketBlobStoreParts
+  readonly #early = new Map<string, StreamingBlobUpload>()
 
-  constructor(parts: BucketBlobsParts) {
+  constructor(parts: BucketBlobStoreParts) {
     this.#parts = parts
   }
 
@@ -65,7 +65,7 @@ export class BucketBlobs {
     const { blobs, maxBlobBytes, observer, log } = this.#parts
     await using local = await blobs.open(digest)
     if (local !== undefined) return true
-    const receive = async ({ size, bytes, etag }: ObjectBody, name: string) => {
+    const receive = async ({ size, bytes, etag }: BucketObjectBody, name: string) => {
       if (size > maxBlobBytes()) return false
       await using incoming = await blobs.create()
       await incoming.expect(size)
@@ -86,11 +86,11 @@ export class BucketBlobs {
   /** Like `Bucket.download` for a blob, but falls back to a spare. The bytes are not verified. */
   async read<T>(
     digest: string,
-    receive: (body: ObjectBody, name: string) => Promise<T>,
+    receive: (body: BucketObjectBody, name: string) => Promise<T>,
     signal?: AbortSignal,
   ): Promise<T | undefined> {
     const from = (name: string) => this.#parts.bucket.download(name, (body) => receive(body, name), signal)
-    let result = await from(blobName(digest))
+    let result = await from(blobObjectName(digest))
     if (result === undefined) for await (const { name } of this.list(digest)) result ??= await from(name)
     return result
   }
@@ -100,10 +100,10 @@ export class BucketBlobs {
    * result before that discards it.
    */
   uploadEarly(digest: string, incoming: IncomingBlob, size: number | undefined): Disposable | undefined {
-    if (size === undefined || size <= PART_BYTES || this.#early.has(digest)) return undefined
+    if (size === undefined || size <= UPLOAD_PART_BYTES || this.#early.has(digest)) return undefined
     const started = new DisposableStack()
-    const begin = () => this.#parts.bucket.beginUpload(blobName(digest))
-    this.#early.set(digest, started.use(new EarlyUpload({ digest, size, reader: incoming.follow() }, begin)))
+    const begin = () => this.#parts.bucket.beginUpload(blobObjectName(digest))
+    this.#early.set(digest, started.use(new StreamingBlobUpload({ digest, size, reader: incoming.follow() }, begin)))
     started.defer(() => this.#early.delete(digest))
     return started
   }
@@ -112,7 +112,7 @@ export class BucketBlobs {
    * Uploads a blob unless the bucket has it, plus a spare if its deletion is announced. A cleanup may still delete it:
    * see `ensureStored`. Returns `lost` if this replica lacks the blob too.
    */
-  async upload(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
+  async upload(digest: string, options: BlobUploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
     const { bucket, blobs, deletions, log } = this.#parts
     const { onBytes, renew = false } = options
     const early = this.#early.get(digest)
@@ -125,9 +125,9 @@ export class BucketBlobs {
       const stored = await bucket.stat(name)
       const isStored =
         stored !== undefined && stored.size === (options.source ?? (await blobs.stat(digest)) ?? stored).size
-      if (isStored && !(renew && stored.modifiedAt < bucket.now() - ORPHAN_AGE_MS / 2)) continue
+      if (isStored && !(renew && stored.modifiedAt < bucket.now() - MIN_ORPHAN_BLOB_AGE_MS / 2)) continue
       await using blob = options.source ? undefined : await blobs.open(digest)
-      const source = options.source ?? (blob && { size: blob.size, read: () => blobBytes(blob) })
+      const source = options.source ?? (blob && { size: blob.size, read: () => readBlobChunks(blob) })
       if (source === undefined) return isStored ? result : 'lost'
       await bucket.upload(name, { size: source.size, read: () => counted(source.read(), onBytes) })
       result = 'uploaded'
@@ -139,18 +139,18 @@ export class BucketBlobs {
    * Like `upload`, for a blob that a record in the bucket already references. Afterward, no cleanup removes the blob
    * while that record exists.
    */
-  async ensureStored(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
+  async ensureStored(digest: string, options: BlobUploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
     for (let uploads = 0; uploads <= MAX_UPLOADS; uploads++) {
       const result = await this.upload(digest, { ...options, renew: options.renew === true && uploads === 0 })
       if (result !== 'uploaded') return result === 'present' && uploads > 0 ? 'uploaded' : result
     }
-    const message = `${blobName(digest)} keeps disappearing from the bucket ${this.#parts.bucket.name}; try again later`
+    const message = `${blobObjectName(digest)} keeps disappearing from the bucket ${this.#parts.bucket.name}; try again later`
     throw new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'write' })
   }
 
   /** True if the bucket has an object for this digest. Its bytes are not checked. */
   async has(digest: string): Promise<boolean> {
-    if ((await this.#parts.bucket.stat(blobName(digest))) !== undefined) return true
+    if ((await this.#parts.bucket.stat(blobObjectName(digest))) !== undefined) return true
     return (await Array.fromAsync(this.list(digest))).length > 0
   }
 
@@ -162,10 +162,10 @@ export class BucketBlobs {
   }
 
   /** Lists the objects of all blobs, or of the blob `only`. Unrelated objects are skipped. */
-  async *list(only?: string): AsyncIterable<BlobObject> {
-    for await (const object of this.#parts.bucket.list(only === undefined ? 'blobs/sha256/' : blobName(only))) {
+  async *list(only?: string): AsyncIterable<BucketBlobObject> {
+    for await (const object of this.#parts.bucket.list(only === undefined ? 'blobs/sha256/' : blobObjectName(only))) {
       const [, digest] = /\/([^/.]{64})(?:\.\d+)?$/.exec(object.name) ?? []
-      if (digest !== undefined && object.name.startsWith(blobName(digest))) yield { ...object, digest }
+      if (digest !== undefined && object.name.startsWith(blobObjectName(digest))) yield { ...object, digest }
     }
   }
 
@@ -173,7 +173,7 @@ export class BucketBlobs {
    * Deletes the unneeded `objects` and redundant spares, and returns their names. `findNeeded` must read the records
    * again. Waits for a bucket that is down.
    */
-  async delete<T extends Pick<BlobObject, 'name' | 'digest'>>(
+  async delete<T extends Pick<BucketBlobObject, 'name' | 'digest'>>(
     objects: readonly T[],
     findNeeded: () => Promise<ReadonlySet<T>>,
   ): Promise<ReadonlySet<string>> {
@@ -181,8 +181,8 @@ export class BucketBlobs {
     const decide = async (): Promise<string[]> => {
       const needed = await findNeeded()
       const chosen = objects.filter((object) => !needed.has(object))
-      for (const spare of [...needed].filter(isSpare)) {
-        const main = blobName(spare.digest)
+      for (const spare of [...needed].filter(isSpareBlobCopy)) {
+        const main = blobObjectName(spare.digest)
         const isRedundant = async () => !(await deletions.read()).has(main) && (await bucket.stat(main)) !== undefined
         if (await waits.retryUntilOutageTimeout(isRedundant)) chosen.push(spare)
       }
@@ -196,7 +196,7 @@ export class BucketBlobs {
   }
 
   /** Deletes an object with wrong bytes, unless a replica has replaced it. */
-  async deleteDamaged({ name, etag }: Pick<ObjectStat, 'name' | 'etag'>): Promise<void> {
+  async deleteDamaged({ name, etag }: Pick<BucketObjectStat, 'name' | 'etag'>): Promise<void> {
     const { bucket, deletions } = this.#parts
     await deletions.delete([name], async () => ((await bucket.stat(name))?.etag === etag ? [name] : []))
   }
@@ -207,20 +207,20 @@ export class BucketBlobs {
     for (const only of digests.size > MAX_SINGLE_LISTINGS ? [undefined] : digests) {
       for await (const object of this.list(only)) {
         const { name, digest, size } = object
-        if (!isSpare(object) || !digests.has(digest) || (await bucket.stat(blobName(digest)))) continue
-        await bucket.upload(blobName(digest), { size, read: () => readObject(bucket, name) })
+        if (!isSpareBlobCopy(object) || !digests.has(digest) || (await bucket.stat(blobObjectName(digest)))) continue
+        await bucket.upload(blobObjectName(digest), { size, read: () => streamBucketObject(bucket, name) })
       }
     }
   }
 }
 
-export function blobName(digest: string): string {
+export function blobObjectName(digest: string): string {
   return `blobs/sha256/${digest.slice(0, 2)}/${digest}`
 }
 
 /** True for an object that does not have the usual name of its blob. */
-export function isSpare({ name, digest }: Pick<BlobObject, 'name' | 'digest'>): boolean {
-  return name !== blobName(digest)
+export function isSpareBlobCopy({ name, digest }: Pick<BucketBlobObject, 'name' | 'digest'>): boolean {
+  return name !== blobObjectName(digest)
 }
 
 /**
@@ -228,9 +228,9 @@ export function isSpare({ name, digest }: Pick<BlobObject, 'name' | 'digest'>): 
  * cleanup that later deletes the main object finds the spare.
  */
 function requiredObjectNames(digest: string, announced: ReadonlySet<string>): Set<string> {
-  let name = blobName(digest)
-  for (let spare = 1; announced.has(name); spare++) name = `${blobName(digest)}.${spare}`
-  return new Set([name, blobName(digest)])
+  let name = blobObjectName(digest)
+  for (let spare = 1; announced.has(name); spare++) name = `${blobObjectName(digest)}.${spare}`
+  return new Set([name, blobObjectName(digest)])
 }
 
 async function* counted(

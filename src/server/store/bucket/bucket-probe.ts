@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Bucket } from './bucket.ts'
-import type { FleetKeys } from './fleet-keys.ts'
+import type { FleetKeyring } from './fleet-keys.ts'
 
 /** The first replica writes it. It shows the others whether they have the same key and layout. */
 const FORMAT_OBJECT = 'format.json'
@@ -12,7 +12,7 @@ const FORMAT = 1
  * With `join`, it claims an unused bucket for this key.
  * @throws MirrorError `BUCKET_REFUSED` with the reason; `BUCKET_UNAVAILABLE`
  */
-export async function probeBucket(bucket: Bucket, keys: FleetKeys, { join }: { join: boolean }): Promise<void> {
+export async function probeBucket(bucket: Bucket, keys: FleetKeyring, { join }: { join: boolean }): Promise<void> {
   let format = await bucket.read(FORMAT_OBJECT)
   await Array.fromAsync(bucket.list(FORMAT_OBJECT))
   if (!(await hasConditionalWrites(bucket))) {
@@ -21,7 +21,7 @@ export async function probeBucket(bucket: Bucket, keys: FleetKeys, { join }: { j
     throw unusable(bucket, `${reason}; use a server with conditional writes`)
   }
   if (format === undefined && join) {
-    await claimBucket(bucket, keys)
+    await claimBucketForFleet(bucket, keys)
     format = await bucket.read(FORMAT_OBJECT)
   }
   if (format === undefined) return
@@ -39,7 +39,7 @@ export async function probeBucket(bucket: Bucket, keys: FleetKeys, { join }: { j
  * Binds an unclaimed bucket to the fleet's key.
  * @throws MirrorError `BUCKET_REFUSED`, `BUCKET_UNAVAILABLE`
  */
-export async function claimBucket(bucket: Bucket, keys: FleetKeys): Promise<void> {
+export async function claimBucketForFleet(bucket: Bucket, keys: FleetKeyring): Promise<void> {
   await bucket.write(FORMAT_OBJECT, keys.sign(FORMAT_OBJECT, { generation: 1, content: FORMAT }), {
     replaces: undefined,
   })

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { type Bucket, isBucketFailure } from './bucket.ts'
@@ -17,7 +17,7 @@ const DOWN_MS = 30_000
 const MIN_TRY_MS = 200
 const MAX_RETRY_DELAY_MS = 2_000
 
-export interface BucketWaitsParts {
+export interface BucketRetryPolicyParts {
   readonly bucket: Pick<Bucket, 'name' | 'unresponsiveForMs'>
   readonly outageTimeoutMs: number
   readonly shutdown: AbortSignal
@@ -25,13 +25,13 @@ export interface BucketWaitsParts {
 }
 
 /** Timeouts and retries for work that uses the bucket. The work continues when its caller stops waiting. */
-export class BucketWaits {
-  readonly #parts: BucketWaitsParts
+export class BucketRetryPolicy {
+  readonly #parts: BucketRetryPolicyParts
   readonly #running = new Set<Promise<unknown>>()
   #pausedUntil = 0
   #downUntil = 0
 
-  constructor(parts: BucketWaitsParts) {
+  constructor(parts: BucketRetryPolicyParts) {
     this.#parts = parts
   }
 
@@ -79,7 +79,7 @@ export class BucketWaits {
    */
   withTimeout<T>(ms: number, work: () => Promise<T>): Promise<T> {
     const limitMs = Math.ceil(Math.max(ms, TRY_ONCE_TIMEOUT_MS - this.#parts.bucket.unresponsiveForMs(), MIN_TRY_MS))
-    return untilAborted(this.#track(work()), AbortSignal.timeout(limitMs), () => this.#timedOut())
+    return awaitUnlessAborted(this.#track(work()), AbortSignal.timeout(limitMs), () => this.#timedOut())
   }
 
   /**

@@ -1,7 +1,7 @@
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 
 /** An object, without its content. */
-export interface ObjectStat {
+export interface BucketObjectStat {
   /** Below the prefix of the fleet. */
   readonly name: string
   /** Changes with the content. It is not a digest. */
@@ -14,13 +14,13 @@ export interface ObjectStat {
 }
 
 /** The content of a large object. It can be read once. */
-export interface ObjectBody {
+export interface BucketObjectBody {
   readonly etag: string
   readonly size: number
   readonly bytes: AsyncIterable<Uint8Array>
 }
 
-export interface UploadSource {
+export interface BucketUploadSource {
   readonly size: number
   /** May be called several times, and starts at the first byte each time. */
   read(): AsyncIterable<Uint8Array>
@@ -29,7 +29,7 @@ export interface UploadSource {
 /** A large object that is written in parts. Disposing of it before `complete` discards them. */
 export interface MultipartUpload extends AsyncDisposable {
   /** Calls must not overlap. */
-  add(part: UploadSource): Promise<void>
+  add(part: BucketUploadSource): Promise<void>
   /** Makes the object visible. */
   complete(): Promise<void>
 }
@@ -60,16 +60,20 @@ export interface Bucket extends Disposable {
    * Passes a large object to `receive` and returns the result, or undefined if the object does not exist. Errors of
    * `receive` propagate.
    */
-  download<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined>
+  download<T>(
+    name: string,
+    receive: (body: BucketObjectBody) => Promise<T>,
+    signal?: AbortSignal,
+  ): Promise<T | undefined>
   /** Writes a large object, of up to 5 GB. No one sees it before it is complete. */
-  upload(name: string, body: UploadSource): Promise<void>
+  upload(name: string, body: BucketUploadSource): Promise<void>
   /** The caller disposes of the result. */
   beginUpload(name: string): Promise<MultipartUpload>
-  stat(name: string): Promise<ObjectStat | undefined>
+  stat(name: string): Promise<BucketObjectStat | undefined>
   /** Also succeeds for a missing object. `isRepeated`: an earlier request failed, and may still reach the server. */
   delete(name: string): Promise<{ readonly isRepeated: boolean }>
   /** All objects whose name begins with `prefix`. The newest ones may be missing. */
-  list(prefix: string): AsyncIterable<ObjectStat>
+  list(prefix: string): AsyncIterable<BucketObjectStat>
 }
 
 /** True if the bucket could not be used, whatever the reason. */
@@ -81,7 +85,7 @@ export function isBucketFailure(error: unknown): error is MirrorError<'BUCKET_UN
  * For `catch`: returns a bucket failure as the result.
  * @throws any other error
  */
-export function asBucketFailure(error: unknown): MirrorError {
+export function catchBucketFailure(error: unknown): MirrorError {
   if (!isBucketFailure(error)) throw error
   return error
 }

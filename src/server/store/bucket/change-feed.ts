@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { RecordStore } from '../record-store.ts'
 import { isBucketFailure } from './bucket.ts'
-import { type SignedRecords, skipInvalid } from './signed-records.ts'
+import { type SignedRecordStore, skipInvalidRecord } from './signed-records.ts'
 
 const KEY = ['changes']
 const MAX_CHANGES = 1_000
@@ -14,7 +14,7 @@ const ChangesSchema = z.array(z.object({ id: z.string(), topic: z.string(), name
 const IntentSchema = z.object({ token: z.string(), topic: z.string(), names: z.array(z.string()) })
 
 /** Brings this replica up to date with one kind of record. Both methods may run more often than needed. */
-export interface ChangeFollower {
+export interface ChangeFeedFollower {
   /** The record with this name has changed. If it throws, the next poll calls it again. */
   changed(name: string): Promise<void>
   /** Any record may have changed, because this replica is new or has missed changes. */
@@ -25,29 +25,29 @@ export interface ChangeFollower {
  * Notifies all replicas of the records that an operator has changed. An entry is only a hint to read a record again, so
  * seeing an entry twice or late is harmless.
  */
-export class ChangeFeed {
-  readonly #records: SignedRecords
+export class FleetChangeFeed {
+  readonly #records: SignedRecordStore
   readonly #state: RecordStore
-  readonly #followers = new Map<string, ChangeFollower>()
+  readonly #followers = new Map<string, ChangeFeedFollower>()
   readonly #unsent = new Set<{ topic: string; name: string }>()
   /** Changes that have begun but not ended, by token, with the number of polls since they were first seen. */
   #unfinished = new Map<string, z.infer<typeof IntentSchema> & { polls: number }>()
   readonly #onLost: () => Promise<void>
-  readonly #serial = new SerialByKey()
+  readonly #serial = new KeyedMutex()
   /** The last entry that was handled. The state directory has it too, unless the disk is full. */
   #position: string | undefined
   /** The ETag of the feed when it was last handled. */
   #handled: string | undefined
 
   /** `state` stores this replica's position. `onLost` is called when the feed is gone, as in an emptied bucket. */
-  constructor(records: SignedRecords, state: RecordStore, onLost: () => Promise<void>) {
+  constructor(records: SignedRecordStore, state: RecordStore, onLost: () => Promise<void>) {
     this.#onLost = onLost
     this.#records = records
     this.#state = state
   }
 
   /** Sets the follower of a topic. Call it before the first poll. */
-  follow(topic: string, follower: ChangeFollower): void {
+  follow(topic: string, follower: ChangeFeedFollower): void {
     this.#followers.set(topic, follower)
   }
 
@@ -81,7 +81,7 @@ export class ChangeFeed {
    */
   async create(): Promise<void> {
     const first = [{ id: randomUUID(), topic: 'start', name: '' }]
-    await this.#records.update(KEY, ChangesSchema, (changes) => (changes ? undefined : first)).catch(skipInvalid)
+    await this.#records.update(KEY, ChangesSchema, (changes) => (changes ? undefined : first)).catch(skipInvalidRecord)
   }
 
   /** Passes new entries to their followers. @throws MirrorError `BUCKET_*`, `STORAGE_*`; what followers throw */
@@ -94,7 +94,7 @@ export class ChangeFeed {
         await this.create()
       }
       if (etag === undefined || this.#handled !== etag)
-        await this.#handle((await this.#records.read(KEY, ChangesSchema).catch(skipInvalid)) ?? [])
+        await this.#handle((await this.#records.read(KEY, ChangesSchema).catch(skipInvalidRecord)) ?? [])
       this.#handled = etag
       await this.#recheckUnfinished()
     })
@@ -119,7 +119,7 @@ export class ChangeFeed {
     for (const change of this.#unfinished.values()) {
       const isDue = Number.isInteger(Math.log2(change.polls + 1))
       for (const name of isDue ? change.names : [])
-        await this.#followers.get(change.topic)?.changed(name).catch(skipInvalid)
+        await this.#followers.get(change.topic)?.changed(name).catch(skipInvalidRecord)
       change.polls += 1
     }
   }
@@ -140,7 +140,7 @@ export class ChangeFeed {
     const index = changes.findIndex(({ id }) => id === position)
     if (index >= 0) {
       for (const { id, topic, name } of changes.slice(index + 1)) {
-        await this.#followers.get(topic)?.changed(name).catch(skipInvalid)
+        await this.#followers.get(topic)?.changed(name).catch(skipInvalidRecord)
         this.#position = id
       }
     } else {

@@ -4,7 +4,7 @@ import type { BlobReader } from '../blob-store.ts'
 import type { MultipartUpload } from './bucket.ts'
 
 /** S3 demands at least 5 MiB for each part but the last. */
-export const PART_BYTES = 8 * 1024 * 1024
+export const UPLOAD_PART_BYTES = 8 * 1024 * 1024
 const CHUNK_BYTES = 256 * 1024
 const POLL_MS = 25
 
@@ -18,7 +18,7 @@ export interface GrowingBlob {
 }
 
 /** Uploads a blob in parts while it downloads. It appears in the bucket after `complete`, if its digest matches. */
-export class EarlyUpload implements Disposable {
+export class StreamingBlobUpload implements Disposable {
   readonly #blob: GrowingBlob
   /** True for `complete`, false for a disposal before it. */
   readonly #decision = Promise.withResolvers<boolean>()
@@ -58,8 +58,8 @@ export class EarlyUpload implements Disposable {
     await using _reader = this.#blob.reader
     await using upload = await begin()
     let hash = createHash('sha256')
-    for (let start = 0; start < size; start += PART_BYTES) {
-      const end = Math.min(size, start + PART_BYTES)
+    for (let start = 0; start < size; start += UPLOAD_PART_BYTES) {
+      const end = Math.min(size, start + UPLOAD_PART_BYTES)
       if (!(await this.#waitForByte(end - 1))) return
       const before = hash
       const read = () => {

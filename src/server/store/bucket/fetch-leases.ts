@@ -8,7 +8,7 @@ const MAX_WAIT_MS = 10 * 60_000
 const MIN_POLL_MS = 40
 const MAX_POLL_MS = 500
 
-export interface LeaseRequest {
+export interface FetchLeaseRequest {
   /** Looks for the result of another replica; true if nothing has to be fetched any more. */
   readonly isDone: () => Promise<boolean>
   /**
@@ -19,7 +19,7 @@ export interface LeaseRequest {
   readonly signal: AbortSignal
 }
 
-export interface FetchLeasesParts {
+export interface FetchLeaseCoordinatorParts {
   readonly bucket: Bucket
   readonly takeoverAfterMs: number
   readonly log: Log
@@ -30,11 +30,11 @@ export interface FetchLeasesParts {
  * replicas hold the same lease, so leases are not signed. Each replica detects missed heartbeats on its own monotonic
  * clock.
  */
-export class FetchLeases {
-  readonly #parts: FetchLeasesParts
+export class FetchLeaseCoordinator {
+  readonly #parts: FetchLeaseCoordinatorParts
   readonly #own = new Map<AbortController, Promise<void>>()
 
-  constructor(parts: FetchLeasesParts) {
+  constructor(parts: FetchLeaseCoordinatorParts) {
     this.#parts = parts
   }
 
@@ -43,7 +43,7 @@ export class FetchLeases {
    * disposes of the lease when its result is in the bucket. `digest` identifies the work.
    * @throws MirrorError `BUCKET_UNAVAILABLE`, `BUCKET_REFUSED`; the errors of `isDone`; the signal's abort reason
    */
-  async acquire(digest: string, { isDone, progress, signal }: LeaseRequest): Promise<Disposable | undefined> {
+  async acquire(digest: string, { isDone, progress, signal }: FetchLeaseRequest): Promise<Disposable | undefined> {
     const name = `leases/${digest}`
     const owner = randomUUID()
     const formatLease = (beat: number): string => JSON.stringify({ owner, beat, bytes: progress?.() })

@@ -2,7 +2,7 @@ import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto'
 
 type Keys = readonly [string, ...string[]]
 
-export interface Signed {
+export interface SignedRecordPayload {
   /** Grows with each write under one name. */
   readonly generation: number
   readonly content: unknown
@@ -12,7 +12,7 @@ export interface Signed {
 const ENVELOPE = /^\{"format":1,"hmac":"([0-9a-f]{64})","signed":(.*)\}$/s
 
 /** The secret that only the replicas have. The first key signs, and all verify. */
-export class FleetKeys {
+export class FleetKeyring {
   readonly #secrets: Keys
   readonly #recordKeys: Keys
 
@@ -35,14 +35,14 @@ export class FleetKeys {
   }
 
   /** Returns the signed text to store in the object `name`. */
-  sign(name: string, { generation, content }: Signed): string {
+  sign(name: string, { generation, content }: SignedRecordPayload): string {
     const signed = JSON.stringify({ generation, content })
     const [key] = this.#recordKeys
     return `{"format":1,"hmac":"${hmac(key, name, signed).toString('hex')}","signed":${signed}}`
   }
 
   /** Undefined unless a replica wrote this text under this name. */
-  verify(name: string, text: string): Signed | undefined {
+  verify(name: string, text: string): SignedRecordPayload | undefined {
     const [, signature, signed] = ENVELOPE.exec(text) ?? []
     if (signature === undefined || signed === undefined) return undefined
     const isValid = this.#recordKeys.some((key) =>

@@ -1,14 +1,14 @@
 import { LRUCache } from 'lru-cache'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 
 /** The newest generation of each bucket record that this replica has seen. Persisted in the state directory. */
-export class KnownGenerations {
+export class RecordGenerationTracker {
   readonly #state: RecordStore
   readonly #log: Log
   readonly #recent = new LRUCache<string, number>({ max: 10_000 })
-  readonly #serial = new SerialByKey()
+  readonly #serial = new KeyedMutex()
 
   constructor(state: RecordStore, log: Log) {
     this.#state = state

@@ -15,15 +15,29 @@ import {
   type S3Client,
   UploadPartCommand,
 } from '@aws-sdk/client-s3'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import type { Bucket, BucketObserver, MultipartUpload, ObjectBody, ObjectStat, UploadSource } from './bucket.ts'
+import type {
+  Bucket,
+  BucketObjectBody,
+  BucketObjectStat,
+  BucketObserver,
+  BucketUploadSource,
+  MultipartUpload,
+} from './bucket.ts'
 import { createS3Client, type S3Location } from './s3-client.ts'
 import { S3Dialect } from './s3-dialect.ts'
-import { explainS3Error, ifAbsent, ifOvertaken, type Operation, type SdkError, unavailable } from './s3-error.ts'
+import {
+  type AwsSdkError,
+  bucketUnavailableError,
+  explainS3Error,
+  ignoreMissingObject,
+  ignoreWriteConflict,
+  type S3Operation,
+} from './s3-error.ts'
 
 /** SeaweedFS takes up to 18 seconds to decide between concurrent writers of one object. */
-const IDLE_TIMEOUT_MS: Readonly<Record<Operation, number>> = {
+const IDLE_TIMEOUT_MS: Readonly<Record<S3Operation, number>> = {
   read: 10_000,
   list: 10_000,
   delete: 10_000,
@@ -120,18 +134,22 @@ class S3Bucket implements Bucket {
           request.restartTimeout()
           return this.#client.send(new PutObjectCommand({ ...object, ...condition, ...checksum }), request)
         }
-        return (await this.#dialect.upload(() => [text], send, request.abortSignal).catch(ifOvertaken))?.ETag
+        return (await this.#dialect.upload(() => [text], send, request.abortSignal).catch(ignoreWriteConflict))?.ETag
       })
     return replaces === undefined
       ? put({ IfNoneMatch: '*' })
       : this.#dialect.ifMatch(replaces, (IfMatch) => put({ IfMatch }))
   }
 
-  download<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+  download<T>(
+    name: string,
+    receive: (body: BucketObjectBody) => Promise<T>,
+    signal?: AbortSignal,
+  ): Promise<T | undefined> {
     return this.#get(name, receive, signal)
   }
 
-  async upload(name: string, body: UploadSource): Promise<void> {
+  async upload(name: string, body: BucketUploadSource): Promise<void> {
     await this.#put(body, (content, request) =>
       this.#client.send(new PutObjectCommand({ ...this.#locate(name), ...this.#encryption, ...content }), request),
     )
@@ -165,9 +183,9 @@ class S3Bucket implements Bucket {
     }
   }
 
-  async stat(name: string): Promise<ObjectStat | undefined> {
+  async stat(name: string): Promise<BucketObjectStat | undefined> {
     const head = new HeadObjectCommand(this.#locate(name))
-    const found = await this.#request('read', (request) => this.#client.send(head, request).catch(ifAbsent))
+    const found = await this.#request('read', (request) => this.#client.send(head, request).catch(ignoreMissingObject))
     if (found === undefined) return undefined
     const { ETag: etag = '', ContentLength: size = 0, VersionId = 'null' } = found
     return {
@@ -182,12 +200,12 @@ class S3Bucket implements Bucket {
   async delete(name: string): Promise<{ isRepeated: boolean }> {
     const command = new DeleteObjectCommand(this.#locate(name))
     const { $metadata } = await this.#request('delete', (request) =>
-      this.#client.send(command, request).catch((error: SdkError) => ifAbsent(error) ?? error),
+      this.#client.send(command, request).catch((error: AwsSdkError) => ignoreMissingObject(error) ?? error),
     )
     return { isRepeated: $metadata?.attempts !== 1 }
   }
 
-  async *list(prefix: string): AsyncIterable<ObjectStat> {
+  async *list(prefix: string): AsyncIterable<BucketObjectStat> {
     const where = { Bucket: this.#bucket, Prefix: this.#prefix + prefix }
     let next: string | undefined
     let Marker: string | undefined
@@ -214,7 +232,7 @@ class S3Bucket implements Bucket {
   }
 
   #put<T>(
-    source: UploadSource,
+    source: BucketUploadSource,
     send: (content: { Body: Readable; ContentLength: number }, request: Request) => Promise<T>,
   ): Promise<T> {
     return this.#request('write', (request) => {
@@ -230,9 +248,11 @@ class S3Bucket implements Bucket {
     })
   }
 
-  #get<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+  #get<T>(name: string, receive: (body: BucketObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
     const send = async ({ abortSignal, watch }: Request): Promise<T | undefined> => {
-      const found = await this.#client.send(new GetObjectCommand(this.#locate(name)), { abortSignal }).catch(ifAbsent)
+      const found = await this.#client
+        .send(new GetObjectCommand(this.#locate(name)), { abortSignal })
+        .catch(ignoreMissingObject)
       if (found === undefined) return undefined
       // A body that fails before `receive` reads it throws then; without a listener it would end the process.
       const body = (found.Body as Readable).on('error', () => undefined)
@@ -243,7 +263,7 @@ class S3Bucket implements Bucket {
     return this.#request('read', send, signal)
   }
 
-  async #request<T>(operation: Operation, send: (request: Request) => Promise<T>, leaving?: AbortSignal): Promise<T> {
+  async #request<T>(operation: S3Operation, send: (request: Request) => Promise<T>, leaving?: AbortSignal): Promise<T> {
     const ended = new AbortController()
     const silentMs = Math.min(IDLE_TIMEOUT_MS[operation], this.#maxIdleMs)
     const timer = setTimeout(() => ended.abort(), silentMs)
@@ -263,9 +283,9 @@ class S3Bucket implements Bucket {
     this.#unresponsiveSince ??= performance.now()
     try {
       // The SDK caches credentials. Getting them first distinguishes STS errors from S3 errors.
-      await untilAborted(this.#client.config.credentials(), abortSignal)
+      await awaitUnlessAborted(this.#client.config.credentials(), abortSignal)
       hasCredentials = true
-      const result = await untilAborted(send({ abortSignal, restartTimeout, watch }), abortSignal)
+      const result = await awaitUnlessAborted(send({ abortSignal, restartTimeout, watch }), abortSignal)
       this.#observer?.requested(operation, 'answered')
       return result
     } catch (error) {
@@ -276,8 +296,8 @@ class S3Bucket implements Bucket {
       if (isMirrorError(error)) throw error
       const step = hasCredentials ? operation : 'getting credentials'
       const explained = isTimedOut
-        ? unavailable(this.name, `${step}: no response in time`, { operation, silentMs })
-        : explainS3Error(error as SdkError, { bucket: this.name, operation, hasCredentials })
+        ? bucketUnavailableError(this.name, `${step}: no response in time`, { operation, silentMs })
+        : explainS3Error(error as AwsSdkError, { bucket: this.name, operation, hasCredentials })
       this.#observer?.requested(operation, explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable')
       throw explained
     } finally {

@@ -12,7 +12,7 @@ const SOCKET_TIMEOUT_MS = 40_000
 const AGENT_OPTIONS = { keepAlive: true, maxSockets: 512 }
 
 /** How connections are made. By default they are direct, and trust the CAs of Node.js. */
-export interface S3Network {
+export interface S3NetworkOptions {
   /** Opens a TCP connection; undefined for a direct one. */
   readonly dial?: (host: string, port: number) => Promise<Socket> | undefined
   /** Called for each TLS connection. */
@@ -32,7 +32,7 @@ export interface S3Location {
   readonly encryption?: 'AES256' | 'aws:kms' | 'aws:kms:dsse'
   readonly kmsKeyId?: string
   /** Also used for STS. */
-  readonly network?: S3Network
+  readonly network?: S3NetworkOptions
 }
 
 /** The caller sets a time limit for each request, and destroys the client. */
@@ -66,7 +66,7 @@ function loadRegion(): () => Promise<string> {
 }
 
 /** Connection pools for the SDK. The client that gets them destroys them. */
-function createAgents({ dial, trust }: S3Network): { httpAgent: HttpAgent; httpsAgent: HttpsAgent } {
+function createAgents({ dial, trust }: S3NetworkOptions): { httpAgent: HttpAgent; httpsAgent: HttpsAgent } {
   const [httpAgent, httpsAgent] = [new HttpAgent(AGENT_OPTIONS), new HttpsAgent(AGENT_OPTIONS)]
   for (const agent of [httpAgent, httpsAgent]) {
     const createConnection = agent.createConnection.bind(agent)

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { lacksChecksum, type SdkError } from './s3-error.ts'
+import { type AwsSdkError, isChecksumRequiredError } from './s3-error.ts'
 
 /** Cloudflare R2 accepts one write a second for each object, and returns 429 for more. */
 const RATE_LIMIT_PAUSE_MS = 1_000
@@ -23,8 +23,8 @@ export class S3Dialect {
       try {
         return await send(checksum)
       } catch (error) {
-        const failure = error as SdkError
-        if (checksum.ContentMD5 === undefined && lacksChecksum(failure)) this.#needsChecksum = true
+        const failure = error as AwsSdkError
+        if (checksum.ContentMD5 === undefined && isChecksumRequiredError(failure)) this.#needsChecksum = true
         else if (failure.$metadata?.httpStatusCode !== 429 || tries >= MAX_TRIES) throw error
         else await sleep(RATE_LIMIT_PAUSE_MS * (1 + Math.random() / 4), undefined, { signal })
       }

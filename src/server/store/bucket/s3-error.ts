@@ -8,7 +8,7 @@ const PERMISSIONS = {
   list: 's3:ListBucket',
 }
 
-export type Operation = keyof typeof PERMISSIONS
+export type S3Operation = keyof typeof PERMISSIONS
 
 /** The 4xx errors of S3, KMS and STS that are worth a retry. */
 const TRANSIENT =
@@ -27,7 +27,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 const SECRET_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN']
 const MAX_TEXT_LENGTH = 600
 
-export interface SdkError {
+export interface AwsSdkError {
   readonly name?: string
   readonly code?: string
   readonly message?: string
@@ -35,15 +35,15 @@ export interface SdkError {
   readonly $response?: { readonly headers?: Readonly<Record<string, string>> }
 }
 
-export interface FailedRequest {
+export interface FailedS3Request {
   readonly bucket: string
-  readonly operation: Operation
+  readonly operation: S3Operation
   /** False if it failed while the SDK was getting credentials. */
   readonly hasCredentials: boolean
 }
 
 /** Turns the error for an object that does not exist into undefined. @throws any other error */
-export function ifAbsent(error: SdkError): undefined {
+export function ignoreMissingObject(error: AwsSdkError): undefined {
   if (error.$metadata?.httpStatusCode !== 404 || error.name === 'NoSuchBucket') throw error
 }
 
@@ -51,28 +51,28 @@ export function ifAbsent(error: SdkError): undefined {
  * Turns a failed precondition into undefined. AWS returns 409 for a concurrent write.
  * @throws any other error
  */
-export function ifOvertaken(error: SdkError): undefined {
+export function ignoreWriteConflict(error: AwsSdkError): undefined {
   const status = error.$metadata?.httpStatusCode
-  if (status !== 409 && status !== 412) ifAbsent(error)
+  if (status !== 409 && status !== 412) ignoreMissingObject(error)
 }
 
 /** True if the server requires a checksum with each upload, as AWS does for a bucket with Object Lock. */
-export function lacksChecksum({ $metadata, name, message }: SdkError): boolean {
+export function isChecksumRequiredError({ $metadata, name, message }: AwsSdkError): boolean {
   return $metadata?.httpStatusCode === 400 && /content-?md5|checksum|object.?lock/i.test(`${name} ${message}`)
 }
 
 /** Explains an SDK error, with the server's own text. The error is not attached, because it can quote credentials. */
-export function explainS3Error(error: SdkError, request: FailedRequest): MirrorError {
+export function explainS3Error(error: AwsSdkError, request: FailedS3Request): MirrorError {
   const { bucket, operation, hasCredentials } = request
   const cause = `${hasCredentials ? operation : 'getting credentials'}: ${describe(error)}`
   const remedy = findRemedy(error, request)
   return remedy === undefined
-    ? unavailable(bucket, cause, { operation })
+    ? bucketUnavailableError(bucket, cause, { operation })
     : new MirrorError('BUCKET_REFUSED', `cannot use the bucket ${bucket} (${cause}); ${remedy}`, { operation })
 }
 
 /** The error for a request that may succeed if it is retried. */
-export function unavailable(
+export function bucketUnavailableError(
   bucket: string,
   cause: string,
   fields: { operation: string; silentMs?: number },
@@ -84,7 +84,7 @@ export function unavailable(
   )
 }
 
-function describe({ name = 'Error', code, message = '', $metadata }: SdkError): string {
+function describe({ name = 'Error', code, message = '', $metadata }: AwsSdkError): string {
   const status = $metadata?.httpStatusCode ?? 0
   // The SDK makes this message up for a response without a body.
   const detail = message === 'UnknownError' ? '' : `: ${message}`
@@ -98,7 +98,7 @@ function describe({ name = 'Error', code, message = '', $metadata }: SdkError): 
 }
 
 /** Undefined if waiting may help. */
-function findRemedy(error: SdkError, { operation, hasCredentials }: FailedRequest): string | undefined {
+function findRemedy(error: AwsSdkError, { operation, hasCredentials }: FailedS3Request): string | undefined {
   const { name = '', code = '', message = '' } = error
   const status = error.$metadata?.httpStatusCode ?? 0
   if (name === 'CredentialsProviderError')

@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { each } from '../../../base/concurrency/each.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { forEachConcurrently } from '../../../base/concurrency/each.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { RecordStore } from '../record-store.ts'
-import { AnnouncedDeletions } from './announced-deletions.ts'
+import { BucketDeletionCoordinator } from './announced-deletions.ts'
 import type { Bucket } from './bucket.ts'
-import { BucketBlobs, type BucketBlobsParts } from './bucket-blobs.ts'
-import { claimBucket, probeBucket } from './bucket-probe.ts'
-import { BucketWaits } from './bucket-waits.ts'
-import { ChangeFeed } from './change-feed.ts'
-import { FetchLeases } from './fetch-leases.ts'
-import type { FleetKeys } from './fleet-keys.ts'
-import { KnownGenerations } from './known-generations.ts'
-import { SignedRecords } from './signed-records.ts'
+import { BucketBlobStore, type BucketBlobStoreParts } from './bucket-blobs.ts'
+import { claimBucketForFleet, probeBucket } from './bucket-probe.ts'
+import { BucketRetryPolicy } from './bucket-waits.ts'
+import { FleetChangeFeed } from './change-feed.ts'
+import { FetchLeaseCoordinator } from './fetch-leases.ts'
+import type { FleetKeyring } from './fleet-keys.ts'
+import { RecordGenerationTracker } from './known-generations.ts'
+import { SignedRecordStore } from './signed-records.ts'
 
 /** How long a stopping replica tries to release its leases. */
 const RELEASE_MS = 4_000
@@ -30,8 +30,8 @@ export interface FleetTiming {
 }
 
 /** The store disposes of the bucket. */
-export interface SharedStoreParts extends Omit<BucketBlobsParts, 'deletions' | 'waits'> {
-  readonly keys: FleetKeys
+export interface FleetStoreParts extends Omit<BucketBlobStoreParts, 'deletions' | 'waits'> {
+  readonly keys: FleetKeyring
   readonly timing: FleetTiming
   /** The records of this replica alone. */
   readonly state: RecordStore
@@ -42,36 +42,45 @@ export interface SharedStoreParts extends Omit<BucketBlobsParts, 'deletions' | '
  * All state that the replicas of a fleet share. It knows nothing about Terraform. Its creator disposes of it after
  * `shutdown` has fired.
  */
-export class SharedStore implements AsyncDisposable {
+export class FleetStore implements AsyncDisposable {
   readonly bucket: Bucket
-  readonly keys: FleetKeys
+  readonly keys: FleetKeyring
   readonly timing: FleetTiming
   /** The pause between runs of work that lists the bucket. */
   readonly scanEveryMs: number
-  readonly records: SignedRecords
-  readonly deletions: AnnouncedDeletions
-  readonly blobs: BucketBlobs
-  readonly leases: FetchLeases
-  readonly changes: ChangeFeed
-  readonly waits: BucketWaits
-  readonly #parts: SharedStoreParts
+  readonly records: SignedRecordStore
+  readonly deletions: BucketDeletionCoordinator
+  readonly blobs: BucketBlobStore
+  readonly leases: FetchLeaseCoordinator
+  readonly changes: FleetChangeFeed
+  readonly waits: BucketRetryPolicy
+  readonly #parts: FleetStoreParts
   readonly #loops: Promise<void>[] = []
   #probe: Promise<void> | undefined
 
-  constructor(parts: SharedStoreParts) {
+  constructor(parts: FleetStoreParts) {
     const { bucket, keys, timing, state, observer, shutdown, log } = parts
-    const known = new KnownGenerations(state, log)
+    const known = new RecordGenerationTracker(state, log)
     this.#parts = parts
     this.bucket = bucket
     this.keys = keys
     this.timing = timing
     this.scanEveryMs = INTERVALS_PER_SCAN * timing.syncEvery
-    this.records = new SignedRecords({ bucket, keys, known, assertUsable: () => this.#assertUsable(), observer, log })
-    this.leases = new FetchLeases({ bucket, takeoverAfterMs: timing.takeoverAfter, log })
-    this.changes = new ChangeFeed(this.records, state, () => this.#assertUsable().then(() => claimBucket(bucket, keys)))
-    this.waits = new BucketWaits({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
-    this.deletions = new AnnouncedDeletions({ bucket, records: this.records, waits: this.waits, shutdown, log })
-    this.blobs = new BucketBlobs({ ...parts, deletions: this.deletions, waits: this.waits })
+    this.records = new SignedRecordStore({
+      bucket,
+      keys,
+      known,
+      assertUsable: () => this.#assertUsable(),
+      observer,
+      log,
+    })
+    this.leases = new FetchLeaseCoordinator({ bucket, takeoverAfterMs: timing.takeoverAfter, log })
+    this.changes = new FleetChangeFeed(this.records, state, () =>
+      this.#assertUsable().then(() => claimBucketForFleet(bucket, keys)),
+    )
+    this.waits = new BucketRetryPolicy({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
+    this.deletions = new BucketDeletionCoordinator({ bucket, records: this.records, waits: this.waits, shutdown, log })
+    this.blobs = new BucketBlobStore({ ...parts, deletions: this.deletions, waits: this.waits })
   }
 
   /**
@@ -114,13 +123,13 @@ export class SharedStore implements AsyncDisposable {
   /** While the fleet's key is being rotated, signs every record with the new key. */
   async signAgain(signal: AbortSignal): Promise<void> {
     if (!this.keys.isRotating) return
-    await each(await this.records.list([]), { concurrency: 8, signal }, ({ key }) =>
+    await forEachConcurrently(await this.records.list([]), { concurrency: 8, signal }, ({ key }) =>
       this.waits.retryUntilOutageTimeout(() => this.records.signAgain(key), signal),
     )
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await untilAborted(this.leases.releaseAll(), AbortSignal.timeout(RELEASE_MS)).catch(() => undefined)
+    await awaitUnlessAborted(this.leases.releaseAll(), AbortSignal.timeout(RELEASE_MS)).catch(() => undefined)
     this.bucket[Symbol.dispose]()
     await Promise.all([...this.#loops, this.waits.idle()])
   }

@@ -2,19 +2,19 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { findRecordKey, recordDirectory, recordFile } from '../disk/record-path.ts'
+import { parseRecordFilePath, recordDirectoryPath, recordFilePath } from '../disk/record-path.ts'
 import type { RecordKey } from '../record-store.ts'
 import type { Bucket, BucketObserver } from './bucket.ts'
-import type { FleetKeys } from './fleet-keys.ts'
-import type { KnownGenerations } from './known-generations.ts'
+import type { FleetKeyring } from './fleet-keys.ts'
+import type { RecordGenerationTracker } from './known-generations.ts'
 
 /** How often an update starts again because another replica wrote first. */
 const MAX_CONFLICTS = 20
 
-export interface SignedRecordsParts {
+export interface SignedRecordStoreParts {
   readonly bucket: Bucket
-  readonly keys: FleetKeys
-  readonly known: KnownGenerations
+  readonly keys: FleetKeyring
+  readonly known: RecordGenerationTracker
   /** Awaited before each write. Throws if the bucket must not be written. */
   readonly assertUsable: () => Promise<void>
   readonly observer: BucketObserver
@@ -22,14 +22,14 @@ export interface SignedRecordsParts {
 }
 
 /** An entry in a listing. Anyone who can write to the bucket can add one, so only `read` shows that it is valid. */
-export interface ListedRecord {
+export interface ListedBucketRecord {
   readonly key: RecordKey
   /** Changes with every write. */
   readonly etag: string
 }
 
 /** One state of a record. */
-export interface RecordState {
+export interface BucketRecordState {
   readonly etag: string
   /** At least the time of the write on the clock of the bucket, in milliseconds since 1970. */
   readonly generation: number
@@ -51,12 +51,12 @@ interface Found<T> {
  * Deleting needs no key, so absence must never be an instruction: write a record that says "removed" instead.
  * Every method makes one attempt, and throws MirrorError `BUCKET_UNAVAILABLE` or `BUCKET_REFUSED`.
  */
-export class SignedRecords {
+export class SignedRecordStore {
   /** Called after each write of `update`. */
-  readonly writeListeners = new Set<(key: RecordKey, state: RecordState) => void>()
-  readonly #parts: SignedRecordsParts
+  readonly writeListeners = new Set<(key: RecordKey, state: BucketRecordState) => void>()
+  readonly #parts: SignedRecordStoreParts
 
-  constructor(parts: SignedRecordsParts) {
+  constructor(parts: SignedRecordStoreParts) {
     this.#parts = parts
   }
 
@@ -68,7 +68,7 @@ export class SignedRecords {
   }
 
   /** For reading many records: unlike `read`, it does not save the generation. Undefined if there is none. */
-  async inspect(key: RecordKey): Promise<RecordState | undefined> {
+  async inspect(key: RecordKey): Promise<BucketRecordState | undefined> {
     const { etag, generation, content } = await this.#find(key, z.unknown(), { remember: false })
     return etag === undefined ? undefined : { etag, generation, content }
   }
@@ -86,7 +86,7 @@ export class SignedRecords {
     { repair = false } = {},
   ): Promise<T | undefined> {
     const { bucket, keys, known, assertUsable } = this.#parts
-    const name = recordFile(key)
+    const name = recordFilePath(key)
     for (let conflicts = 1; conflicts <= MAX_CONFLICTS; conflicts++) {
       const found = await this.#find(key, schema)
       if (found.problem !== undefined && !repair) throw found.problem
@@ -110,40 +110,40 @@ export class SignedRecords {
   /** Writes a record that never changes, under a name that no one else uses. */
   async add(key: RecordKey, content: unknown): Promise<void> {
     const { bucket, keys, assertUsable } = this.#parts
-    const name = recordFile(key)
+    const name = recordFilePath(key)
     await assertUsable()
     await bucket.write(name, keys.sign(name, { generation: 0, content }), { replaces: undefined })
   }
 
   /** A cheap way to see whether a record has changed; undefined if there is none. */
   async etag(key: RecordKey): Promise<string | undefined> {
-    return (await this.#parts.bucket.stat(recordFile(key)))?.etag
+    return (await this.#parts.bucket.stat(recordFilePath(key)))?.etag
   }
 
   /** All names below a prefix, at any depth. The newest ones may be missing. */
-  list(prefix: RecordKey): Promise<ListedRecord[]> {
+  list(prefix: RecordKey): Promise<ListedBucketRecord[]> {
     return Array.fromAsync(this.scan(prefix))
   }
 
   /** Like `list`, with one page in memory at a time. */
-  async *scan(prefix: RecordKey): AsyncIterable<ListedRecord> {
+  async *scan(prefix: RecordKey): AsyncIterable<ListedBucketRecord> {
     for await (const { name, etag } of this.#parts.bucket.list(
-      prefix.length === 0 ? '' : `${recordDirectory(prefix)}/`,
+      prefix.length === 0 ? '' : `${recordDirectoryPath(prefix)}/`,
     )) {
-      const key = findRecordKey(name)
+      const key = parseRecordFilePath(name)
       if (key !== undefined) yield { key, etag }
     }
   }
 
   /** Also succeeds if the record does not exist. */
   async delete(key: RecordKey): Promise<void> {
-    await this.#parts.bucket.delete(recordFile(key))
+    await this.#parts.bucket.delete(recordFilePath(key))
   }
 
   /** Signs a record with the first key, if another key of the fleet signed it. */
   async signAgain(key: RecordKey): Promise<void> {
     const { bucket, keys } = this.#parts
-    const name = recordFile(key)
+    const name = recordFilePath(key)
     const found = await bucket.read(name)
     const signed = found && keys.verify(name, found.text)
     if (found === undefined || signed === undefined) return
@@ -153,7 +153,7 @@ export class SignedRecords {
 
   async #find<T>(key: RecordKey, schema: z.ZodType<T>, { remember = true } = {}): Promise<Found<T>> {
     const { bucket, keys, known } = this.#parts
-    const name = recordFile(key)
+    const name = recordFilePath(key)
     // Get this first, so that a write that finishes during the request does not make the response look outdated.
     const generation = await known.get(key)
     const found = await bucket.read(name)
@@ -180,6 +180,6 @@ export class SignedRecords {
 }
 
 /** For `catch`: skips an invalid record, which has been reported already. @throws any other error */
-export function skipInvalid(error: unknown): undefined {
+export function skipInvalidRecord(error: unknown): undefined {
   if (!isMirrorError(error) || !error.is('BUCKET_RECORD_INVALID')) throw error
 }

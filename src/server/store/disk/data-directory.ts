@@ -1,26 +1,26 @@
 import { readdir, readFile, rm, stat, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { FolderLock } from '../../../base/files/folder-lock.ts'
-import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { DirectoryLock } from '../../../base/files/folder-lock.ts'
+import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import type { BlobStore } from '../blob-store.ts'
 import type { Journal } from '../journal.ts'
 import { KeyvMetadataCache } from '../keyv-metadata-cache.ts'
 import type { MetadataCache } from '../metadata-cache.ts'
 import type { RecordStore } from '../record-store.ts'
-import { writeAtomic } from './atomic-write.ts'
+import { writeFileDurably } from './atomic-write.ts'
 import { DiskBlobStore } from './disk-blob-store.ts'
-import { DiskJournals } from './disk-journals.ts'
+import { DiskJournalStore } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
-import { DATA_DIRECTORY_MODE, DurableDirectories } from './durable-directories.ts'
-import { MetadataFiles } from './metadata-files.ts'
-import { makeRootDirectory, rootDirectoryError } from './root-directory.ts'
-import { StartReserve } from './start-reserve.ts'
-import { DiskWorkspaces, isWorkspaceName } from './workspaces.ts'
+import { DATA_DIRECTORY_MODE, DurableDirectoryTree } from './durable-directories.ts'
+import { KeyvFileAdapter } from './metadata-files.ts'
+import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
+import { StartupDiskReserve } from './start-reserve.ts'
+import { DiskTempWorkspaceFactory, isTempWorkspaceName } from './workspaces.ts'
 
 /** The format that this version reads and writes. */
-export const FORMAT = 1
+export const DATA_DIRECTORY_FORMAT = 1
 
 export interface DataDirectoryOptions {
   /** Created if it does not exist, with its parents. */
@@ -35,7 +35,7 @@ export interface DataDirectory extends AsyncDisposable {
   readonly blobs: BlobStore
   readonly records: RecordStore
   readonly metadata: MetadataCache
-  readonly workspaces: DiskWorkspaces
+  readonly workspaces: DiskTempWorkspaceFactory
   /**
    * Opens `NAME.ndjson`, for data that may be lost. Dispose of the journal before the directory.
    * @throws MirrorError `STORAGE_FAILED`
@@ -71,18 +71,18 @@ export interface DataDirectory extends AsyncDisposable {
 export async function openDataDirectory(options: DataDirectoryOptions): Promise<DataDirectory> {
   const dataDir = resolve(options.dataDir)
   const { log } = options
-  const directories = new DurableDirectories(dataDir)
+  const directories = new DurableDirectoryTree(dataDir)
   const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_DIRECTORY_MODE } as const
-  const reserve = new StartReserve(dataDir, ['inventory.ndjson'])
+  const reserve = new StartupDiskReserve(dataDir, ['inventory.ndjson'])
   try {
-    await makeRootDirectory(root)
+    await createStorageRoot(root)
     const isNew = (await readFormat(dataDir)) === undefined
     await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
-      FolderLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
+      DirectoryLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
     )
     try {
-      if (isNew) await writeAtomic(directories, join(dataDir, 'format'), `${FORMAT}\n`)
+      if (isNew) await writeFileDurably(directories, join(dataDir, 'format'), `${DATA_DIRECTORY_FORMAT}\n`)
       for (const name of ['blobs/sha256', 'records', 'metadata', 'quarantine'])
         await directories.ensure(join(dataDir, name))
       await removeLeftovers(directories.tmp, log)
@@ -90,19 +90,19 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       await lock[Symbol.asyncDispose]()
       throw error
     }
-    const journals = new DiskJournals(directories, dataDir, log)
+    const journals = new DiskJournalStore(directories, dataDir, log)
     return {
       dataDir,
       blobs: new DiskBlobStore(directories),
       records: new DiskRecordStore(directories, log),
-      metadata: new KeyvMetadataCache({ store: new MetadataFiles(directories), log }),
-      workspaces: new DiskWorkspaces(directories.tmp),
+      metadata: new KeyvMetadataCache({ store: new KeyvFileAdapter(directories), log }),
+      workspaces: new DiskTempWorkspaceFactory(directories.tmp),
       openJournal: (name) => journals.open(name),
       freeBytes: () => withStorageErrors('read', dataDir, () => freeBytes(dataDir)),
       measureQuarantine: () => withStorageErrors('read', directories.quarantine, () => measure(directories.quarantine)),
       deleteQuarantined(digest) {
         const path = join(directories.quarantine, digest)
-        return withStorageErrors('delete', path, async () => (await unlessMissing(rm(path), false)) !== false)
+        return withStorageErrors('delete', path, async () => (await fallbackIfMissing(rm(path), false)) !== false)
       },
       async [Symbol.asyncDispose]() {
         await journals.close()
@@ -111,7 +111,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       },
     }
   } catch (error) {
-    throw await rootDirectoryError(root, error)
+    throw await explainStorageRootError(root, error)
   }
 }
 
@@ -125,20 +125,23 @@ export async function findDataDirectory(path: string): Promise<string | undefine
 /** Undefined in a new directory. @throws MirrorError `CONFIGURATION` for another format */
 async function readFormat(dataDir: string): Promise<number | undefined> {
   const file = join(dataDir, 'format')
-  const text = await unlessMissing(readFile(file, 'utf8'), undefined)
+  const text = await fallbackIfMissing(readFile(file, 'utf8'), undefined)
   if (text === undefined) return undefined
   const format = /^\d{1,9}\s*$/.test(text) ? Number(text) : undefined
-  if (format === FORMAT) return format
+  if (format === DATA_DIRECTORY_FORMAT) return format
   const found = format === undefined ? `${file} is not a number` : `it has format ${format}`
-  const advice = format !== undefined && format > FORMAT ? 'Use the newer version that wrote it' : 'Restore it'
-  const message = `Cannot use data directory ${dataDir}: ${found}, and this version reads format ${FORMAT}. ${advice}, or choose another dataDir.`
+  const advice =
+    format !== undefined && format > DATA_DIRECTORY_FORMAT ? 'Use the newer version that wrote it' : 'Restore it'
+  const message = `Cannot use data directory ${dataDir}: ${found}, and this version reads format ${DATA_DIRECTORY_FORMAT}. ${advice}, or choose another dataDir.`
   throw new MirrorError('CONFIGURATION', message, { key: 'dataDir' })
 }
 
 /** Deletes unfinished files and workspaces in `tmp`, and nothing else. */
 async function removeLeftovers(tmp: string, log: Log): Promise<void> {
   const entries = await readdir(tmp, { withFileTypes: true })
-  const leftovers = entries.filter((entry) => entry.isFile() || (entry.isDirectory() && isWorkspaceName(entry.name)))
+  const leftovers = entries.filter(
+    (entry) => entry.isFile() || (entry.isDirectory() && isTempWorkspaceName(entry.name)),
+  )
   for (const entry of leftovers) await rm(join(tmp, entry.name), { recursive: true, force: true })
   if (leftovers.length > 0) log.info({ files: leftovers.length }, 'deleted unfinished files of an earlier run')
 }
@@ -150,9 +153,9 @@ async function freeBytes(dataDir: string): Promise<number> {
 
 async function measure(directory: string): Promise<{ files: number; bytes: number }> {
   const sum = { files: 0, bytes: 0 }
-  for (const entry of await unlessMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
+  for (const entry of await fallbackIfMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
     if (!entry.isFile()) continue
-    const stats = await unlessMissing(stat(join(entry.parentPath, entry.name)), undefined)
+    const stats = await fallbackIfMissing(stat(join(entry.parentPath, entry.name)), undefined)
     sum.files += 1
     sum.bytes += stats?.size ?? 0
   }

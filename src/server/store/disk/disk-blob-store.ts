@@ -3,13 +3,18 @@ import { type FileHandle, open, readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
-import { errnoOf, storageError, unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import {
+  fallbackIfMissing,
+  getErrnoCode,
+  toStorageError,
+  withStorageErrors,
+} from '../../../base/files/storage-error.ts'
 import { STAT_BLOCK_BYTES } from '../../../base/runtime/disk-usage.ts'
 import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from '../blob-store.ts'
-import { isDigest, sha256 } from '../digest.ts'
-import { moveDurably } from './atomic-write.ts'
+import { isSha256Hex, sha256Hex } from '../digest.ts'
+import { moveFileDurably } from './atomic-write.ts'
 import { DiskIncomingBlob } from './disk-incoming-blob.ts'
-import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
+import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
 import type { GrowingFile } from './growing-file.ts'
 import { pruneQuarantine } from './quarantine.ts'
 
@@ -26,12 +31,12 @@ const CONCURRENT_STATS = 8
  * A blob becomes visible when it is complete and durable. Verification is left to `VerifyingBlobStore`.
  */
 export class DiskBlobStore implements BlobStore {
-  readonly #directories: DurableDirectories
+  readonly #directories: DurableDirectoryTree
   readonly #root: string
   /** Blobs whose names this process has synced. Saves a sync when many releases store the same keys. */
   readonly #durable = new LRUCache<string, true>({ max: 10_000 })
 
-  constructor(directories: DurableDirectories) {
+  constructor(directories: DurableDirectoryTree) {
     this.#directories = directories
     this.#root = join(directories.root, 'blobs', 'sha256')
   }
@@ -43,7 +48,7 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async put(bytes: Uint8Array): Promise<BlobStat> {
-    const existing = await this.#findComplete(sha256(bytes), bytes.length)
+    const existing = await this.#findComplete(sha256Hex(bytes), bytes.length)
     if (existing !== undefined) return existing
     await using incoming = await this.create()
     await incoming.append(bytes)
@@ -51,17 +56,19 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async stat(digest: string): Promise<BlobStat | undefined> {
-    if (!isDigest(digest)) return undefined
+    if (!isSha256Hex(digest)) return undefined
     const path = this.#path(digest)
-    const stats = await withStorageErrors('read', path, () => unlessMissing(stat(path, { bigint: true }), undefined))
+    const stats = await withStorageErrors('read', path, () =>
+      fallbackIfMissing(stat(path, { bigint: true }), undefined),
+    )
     return stats?.isFile() ? blobStat(digest, stats) : undefined
   }
 
   async open(digest: string): Promise<OpenBlob | undefined> {
-    if (!isDigest(digest)) return undefined
+    if (!isSha256Hex(digest)) return undefined
     const path = this.#path(digest)
     return withStorageErrors('open', path, async () => {
-      const handle = await unlessMissing(open(path, 'r'), undefined)
+      const handle = await fallbackIfMissing(open(path, 'r'), undefined)
       if (handle === undefined) return undefined
       try {
         const stats = await handle.stat({ bigint: true })
@@ -85,7 +92,7 @@ export class DiskBlobStore implements BlobStore {
       if (count === 0) return undefined
       size += count
     }
-    return sha256(bytes) === digest ? bytes : undefined
+    return sha256Hex(bytes) === digest ? bytes : undefined
   }
 
   async localFile(digest: string): Promise<(AsyncDisposable & { readonly path: string }) | undefined> {
@@ -94,19 +101,22 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async quarantine(digest: string): Promise<void> {
-    if (!isDigest(digest)) return
+    if (!isSha256Hex(digest)) return
     const path = this.#path(digest)
     await withStorageErrors('set aside', path, () =>
-      unlessMissing(moveDurably(this.#directories, path, join(this.#directories.quarantine, digest)), undefined),
+      fallbackIfMissing(
+        moveFileDurably(this.#directories, path, join(this.#directories.quarantine, digest)),
+        undefined,
+      ),
     )
     await pruneQuarantine(this.#directories.quarantine)
   }
 
   /** Not synced: if a power failure undoes the deletion, the blob is still valid. */
   async delete(digest: string): Promise<void> {
-    if (!isDigest(digest)) return
+    if (!isSha256Hex(digest)) return
     const path = this.#path(digest)
-    await withStorageErrors('delete', path, () => unlessMissing(rm(path), undefined))
+    await withStorageErrors('delete', path, () => fallbackIfMissing(rm(path), undefined))
   }
 
   async *list(prefix = ''): AsyncIterable<BlobStat> {
@@ -123,7 +133,7 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async #names(directory: string): Promise<string[]> {
-    return withStorageErrors('list', directory, () => unlessMissing(readdir(directory), []))
+    return withStorageErrors('list', directory, () => fallbackIfMissing(readdir(directory), []))
   }
 
   async #commitFile(file: GrowingFile, digest: string, size: number): Promise<BlobStat> {
@@ -141,7 +151,7 @@ export class DiskBlobStore implements BlobStore {
     if (existing?.size !== size) return undefined
     if (!this.#durable.has(digest)) {
       const directory = dirname(this.#path(digest))
-      await withStorageErrors('sync', directory, () => syncDirectory(directory))
+      await withStorageErrors('sync', directory, () => fsyncDirectory(directory))
       this.#durable.set(digest, true)
     }
     return existing
@@ -185,7 +195,7 @@ class DiskOpenBlob implements OpenBlob {
       const { bytesRead } = await this.#handle.read(buffer, 0, Math.min(length, buffer.length), position)
       return bytesRead
     } catch (error) {
-      throw storageError('read', this.#path, error)
+      throw toStorageError('read', this.#path, error)
     }
   }
 
@@ -195,7 +205,7 @@ class DiskOpenBlob implements OpenBlob {
     try {
       await handle?.close()
     } catch (error) {
-      if (errnoOf(error) !== 'EBADF') throw storageError('close', this.#path, error)
+      if (getErrnoCode(error) !== 'EBADF') throw toStorageError('close', this.#path, error)
     }
   }
 }

@@ -1,17 +1,17 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
-import { storageError } from '../../../base/files/storage-error.ts'
+import { toStorageError } from '../../../base/files/storage-error.ts'
 import type { BlobReader, BlobStat, IncomingBlob } from '../blob-store.ts'
-import type { DurableDirectories } from './durable-directories.ts'
+import type { DurableDirectoryTree } from './durable-directories.ts'
 import { GrowingFile } from './growing-file.ts'
 
 /** Moves a finished file to its place in the store. */
-export type Keep = (file: GrowingFile, digest: string, size: number) => Promise<BlobStat>
+export type CommitBlobFile = (file: GrowingFile, digest: string, size: number) => Promise<BlobStat>
 
 /** A new blob of a `DiskBlobStore`, in a temporary file. */
 export class DiskIncomingBlob implements IncomingBlob {
-  readonly #directories: DurableDirectories
-  readonly #commitFile: Keep
+  readonly #directories: DurableDirectoryTree
+  readonly #commitFile: CommitBlobFile
   #file: GrowingFile | undefined
   #hash = createHash('sha256')
   #size = 0
@@ -19,13 +19,13 @@ export class DiskIncomingBlob implements IncomingBlob {
   #committed: BlobStat | undefined
   #disposed = false
 
-  private constructor(directories: DurableDirectories, file: GrowingFile, commitFile: Keep) {
+  private constructor(directories: DurableDirectoryTree, file: GrowingFile, commitFile: CommitBlobFile) {
     this.#directories = directories
     this.#file = file
     this.#commitFile = commitFile
   }
 
-  static async create(directories: DurableDirectories, commitFile: Keep): Promise<DiskIncomingBlob> {
+  static async create(directories: DurableDirectoryTree, commitFile: CommitBlobFile): Promise<DiskIncomingBlob> {
     return new DiskIncomingBlob(directories, await GrowingFile.open(directories), commitFile)
   }
 
@@ -46,7 +46,7 @@ export class DiskIncomingBlob implements IncomingBlob {
     } catch (error) {
       // Frees the space on a full disk immediately, not only when the caller disposes of this blob.
       await this.#discard()
-      throw storageError('write', file.path, error)
+      throw toStorageError('write', file.path, error)
     }
   }
 
@@ -57,7 +57,7 @@ export class DiskIncomingBlob implements IncomingBlob {
     try {
       this.#file = await GrowingFile.open(this.#directories)
     } catch (error) {
-      throw storageError('restart', this.#directories.tmp, error)
+      throw toStorageError('restart', this.#directories.tmp, error)
     }
     this.#hash = createHash('sha256')
     this.#size = 0
@@ -80,7 +80,7 @@ export class DiskIncomingBlob implements IncomingBlob {
       this.#committed = await this.#commitFile(file, this.digest(), this.#size)
       return this.#committed
     } catch (error) {
-      throw storageError('commit', file.path, error)
+      throw toStorageError('commit', file.path, error)
     } finally {
       await this.#discard()
     }

@@ -1,11 +1,11 @@
 import { type FileHandle, open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
-import type { Durability, Journal } from '../journal.ts'
-import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
+import type { Journal, JournalDurability } from '../journal.ts'
+import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
 import { TempFile } from './temp-file.ts'
 
 const LINE_FEED = 0x0a
@@ -13,12 +13,12 @@ const CHUNK_BYTES = 256 * 1024
 
 interface PendingEntry {
   readonly line: Buffer
-  readonly durability: Durability
+  readonly durability: JournalDurability
   readonly settled: PromiseWithResolvers<void>
 }
 
 export interface DiskJournalOptions {
-  readonly directories: DurableDirectories
+  readonly directories: DurableDirectoryTree
   /** Absolute, below `directories.root`. Created with the first entry. */
   readonly path: string
   readonly log: Log
@@ -29,7 +29,7 @@ export interface DiskJournalOptions {
  * truncated before the next write.
  */
 export class DiskJournal implements Journal {
-  readonly #directories: DurableDirectories
+  readonly #directories: DurableDirectoryTree
   readonly #path: string
   readonly #log: Log
   /** Length of all complete lines, in bytes. */
@@ -50,11 +50,11 @@ export class DiskJournal implements Journal {
 
   /** Opens the journal. Writes nothing yet. @throws MirrorError `STORAGE_FAILED` */
   static async open(options: DiskJournalOptions): Promise<DiskJournal> {
-    const size = await withStorageErrors('read', options.path, () => unlessMissing(findEnd(options.path), 0))
+    const size = await withStorageErrors('read', options.path, () => fallbackIfMissing(findEnd(options.path), 0))
     return new DiskJournal(options, size)
   }
 
-  append(entry: unknown, durability: Durability = 'durable'): Promise<void> {
+  append(entry: unknown, durability: JournalDurability = 'durable'): Promise<void> {
     const text: string | undefined = JSON.stringify(entry)
     if (text === undefined) throw new TypeError('an entry of a journal is a JSON value')
     const settled = Promise.withResolvers<void>()
@@ -66,7 +66,7 @@ export class DiskJournal implements Journal {
 
   async *read(onDamage?: () => void): AsyncIterable<unknown> {
     const { handle, size } = await this.#run(async () => ({
-      handle: await withStorageErrors('read', this.#path, () => unlessMissing(open(this.#path, 'r'), undefined)),
+      handle: await withStorageErrors('read', this.#path, () => fallbackIfMissing(open(this.#path, 'r'), undefined)),
       size: this.#size,
     }))
     if (handle === undefined) return
@@ -158,7 +158,7 @@ export class DiskJournal implements Journal {
       throw new MirrorError('STORAGE_FAILED', `Cannot write ${this.#path}: it is closed.`, { operation: 'write' })
     }
     if (this.#handle !== undefined) return this.#handle
-    const handle = (await unlessMissing(open(this.#path, 'r+'), undefined)) ?? (await this.#create())
+    const handle = (await fallbackIfMissing(open(this.#path, 'r+'), undefined)) ?? (await this.#create())
     try {
       await handle.truncate(this.#size)
     } catch (error) {
@@ -175,7 +175,7 @@ export class DiskJournal implements Journal {
       open(this.#path, 'wx+', this.#directories.modes.file),
     )
     this.#size = 0
-    await syncDirectory(directory)
+    await fsyncDirectory(directory)
     return handle
   }
 

@@ -1,12 +1,12 @@
 import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
-import type { Durability, Journal } from '../journal.ts'
+import type { Journal, JournalDurability } from '../journal.ts'
 import { assertJournalName, isJournalName } from '../state-store.ts'
 import { DiskJournal } from './disk-journal.ts'
-import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
+import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
 
 const EXTENSION = '.ndjson'
 
@@ -16,14 +16,14 @@ interface Opened {
 }
 
 /** The journals in a directory, as `NAME.ndjson`. Each file has one writer, even if several callers have it open. */
-export class DiskJournals {
-  readonly #directories: DurableDirectories
+export class DiskJournalStore {
+  readonly #directories: DurableDirectoryTree
   readonly #directory: string
   readonly #log: Log
   readonly #open = new Map<string, Opened>()
 
   /** `directory` is an absolute path below the root of `directories`. */
-  constructor(directories: DurableDirectories, directory: string, log: Log) {
+  constructor(directories: DurableDirectoryTree, directory: string, log: Log) {
     this.#directories = directories
     this.#directory = directory
     this.#log = log
@@ -51,14 +51,14 @@ export class DiskJournals {
    */
   async list(): Promise<string[]> {
     const entries = await withStorageErrors('list', this.#directory, () =>
-      unlessMissing(readdir(this.#directory, { withFileTypes: true }), []),
+      fallbackIfMissing(readdir(this.#directory, { withFileTypes: true }), []),
     )
     const names: string[] = []
     for (const entry of entries) {
       const name = entry.name.slice(0, -EXTENSION.length)
       if (!entry.isFile() || !entry.name.endsWith(EXTENSION) || !isJournalName(name)) continue
       const stats = await withStorageErrors('read', this.#path(name), () =>
-        unlessMissing(stat(this.#path(name)), undefined),
+        fallbackIfMissing(stat(this.#path(name)), undefined),
       )
       if (stats !== undefined && stats.size > 0) names.push(name)
     }
@@ -72,7 +72,7 @@ export class DiskJournals {
   async delete(name: string): Promise<void> {
     assertJournalName(name)
     if (this.#open.has(name)) throw new Error(`the journal ${name} is open`)
-    await withStorageErrors('delete', this.#path(name), () => unlessMissing(this.#removeDurably(name), undefined))
+    await withStorageErrors('delete', this.#path(name), () => fallbackIfMissing(this.#removeDurably(name), undefined))
   }
 
   /** Closes all journals. Callers that still have one open can no longer append. */
@@ -102,7 +102,7 @@ export class DiskJournals {
 
   async #removeDurably(name: string): Promise<void> {
     await rm(this.#path(name))
-    await syncDirectory(this.#directory)
+    await fsyncDirectory(this.#directory)
   }
 
   #path(name: string): string {
@@ -120,7 +120,7 @@ class JournalHandle implements Journal {
     this.#release = release
   }
 
-  async append(entry: unknown, durability?: Durability): Promise<void> {
+  async append(entry: unknown, durability?: JournalDurability): Promise<void> {
     this.#assertOpen()
     await this.#journal.append(entry, durability)
   }

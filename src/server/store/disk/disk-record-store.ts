@@ -2,15 +2,15 @@ import { readFile as readFileWithCallback } from 'node:fs'
 import { readdir, rm } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { promisify } from 'node:util'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
-import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
+import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
-import { moveDurably, writeAtomic } from './atomic-write.ts'
-import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
+import { moveFileDurably, writeFileDurably } from './atomic-write.ts'
+import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
 import { pruneQuarantine } from './quarantine.ts'
-import { decodeName, recordDirectory, recordFile } from './record-path.ts'
+import { decodeRecordName, recordDirectoryPath, recordFilePath } from './record-path.ts'
 
 /** For small files, this takes less than half the time of `readFile` from `node:fs/promises`. */
 const readFile = promisify(readFileWithCallback)
@@ -20,12 +20,12 @@ const readFile = promisify(readFileWithCallback)
  * its children: `a.json` and `a/b.json`. Writes and deletions of a record run in call order.
  */
 export class DiskRecordStore implements RecordStore {
-  readonly #directories: DurableDirectories
+  readonly #directories: DurableDirectoryTree
   readonly #log: Log
   readonly #root: string
-  readonly #serial = new SerialByKey()
+  readonly #serial = new KeyedMutex()
 
-  constructor(directories: DurableDirectories, log: Log) {
+  constructor(directories: DurableDirectoryTree, log: Log) {
     this.#directories = directories
     this.#log = log
     this.#root = join(directories.root, 'records')
@@ -45,7 +45,7 @@ export class DiskRecordStore implements RecordStore {
     const text: string | undefined = JSON.stringify(document, null, 2)
     if (text === undefined) throw new TypeError('a record is a JSON value')
     await this.#serial.run(path, () =>
-      withStorageErrors('write', path, () => writeAtomic(this.#directories, path, `${text}\n`)),
+      withStorageErrors('write', path, () => writeFileDurably(this.#directories, path, `${text}\n`)),
     )
   }
 
@@ -53,26 +53,26 @@ export class DiskRecordStore implements RecordStore {
     const path = this.#path(key)
     const removeDurably = async () => {
       await rm(path)
-      await syncDirectory(dirname(path))
+      await fsyncDirectory(dirname(path))
     }
     await this.#serial.run(path, () =>
-      withStorageErrors('delete', path, () => unlessMissing(removeDurably(), undefined)),
+      withStorageErrors('delete', path, () => fallbackIfMissing(removeDurably(), undefined)),
     )
   }
 
   async children(prefix: RecordKey): Promise<string[]> {
-    const directory = prefix.length === 0 ? this.#root : join(this.#root, recordDirectory(prefix))
+    const directory = prefix.length === 0 ? this.#root : join(this.#root, recordDirectoryPath(prefix))
     const encoded = await withStorageErrors('list', directory, () => listNames(directory, ''))
-    const names = new Set(encoded.map(decodeName).filter((name) => name !== undefined))
+    const names = new Set(encoded.map(decodeRecordName).filter((name) => name !== undefined))
     return [...names].sort()
   }
 
   #path(key: RecordKey): string {
-    return join(this.#root, recordFile(key))
+    return join(this.#root, recordFilePath(key))
   }
 
   async #read(path: string): Promise<string | undefined> {
-    return withStorageErrors('read', path, () => unlessMissing(readFile(path, 'utf8'), undefined))
+    return withStorageErrors('read', path, () => fallbackIfMissing(readFile(path, 'utf8'), undefined))
   }
 
   /** Reads again, because a `put` may have replaced the record since. */
@@ -83,7 +83,7 @@ export class DiskRecordStore implements RecordStore {
     if (parsed !== undefined) return parsed
     const aside = join(this.#directories.quarantine, 'records', relative(this.#root, path))
     try {
-      await withStorageErrors('set aside', path, () => moveDurably(this.#directories, path, aside))
+      await withStorageErrors('set aside', path, () => moveFileDurably(this.#directories, path, aside))
       await pruneQuarantine(this.#directories.quarantine)
       this.#log.error({ path, aside }, 'a record is not JSON; moved it to the quarantine')
     } catch (error) {
@@ -99,7 +99,7 @@ export class DiskRecordStore implements RecordStore {
  */
 async function listNames(directory: string, head: string): Promise<string[]> {
   const names: string[] = []
-  for (const entry of await unlessMissing(readdir(directory, { withFileTypes: true }), [])) {
+  for (const entry of await fallbackIfMissing(readdir(directory, { withFileTypes: true }), [])) {
     const path = join(directory, entry.name)
     if (entry.isFile()) {
       if (entry.name.endsWith('.json')) names.push(head + entry.name.slice(0, -'.json'.length))
@@ -115,7 +115,7 @@ async function listNames(directory: string, head: string): Promise<string[]> {
 
 /** False for empty directories, which remain after deletions and crashes. */
 async function leadsToRecord(directory: string): Promise<boolean> {
-  const entries = await unlessMissing(readdir(directory, { withFileTypes: true }), [])
+  const entries = await fallbackIfMissing(readdir(directory, { withFileTypes: true }), [])
   if (entries.some((entry) => entry.isFile() && entry.name.endsWith('.json'))) return true
   for (const entry of entries) {
     if (entry.isDirectory() && (await leadsToRecord(join(directory, entry.name)))) return true

@@ -1,37 +1,37 @@
 import { mkdir, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import { errnoOf } from '../../../base/files/storage-error.ts'
+import { getErrnoCode } from '../../../base/files/storage-error.ts'
 
 /** Permissions for the directories and files of a store. */
-export interface Modes {
+export interface PermissionModes {
   readonly directory: number
   readonly file: number
 }
 
 /** For cached content: the user and group of this process. */
-export const GROUP_MODES: Modes = { directory: 0o750, file: 0o640 }
+export const GROUP_READABLE_MODES: PermissionModes = { directory: 0o750, file: 0o640 }
 /** Other users can traverse the data directory to reach a public subdirectory, but cannot list it. */
 export const DATA_DIRECTORY_MODE = 0o751
 /** For secret or personal data: only the user of this process. */
-export const PRIVATE_MODES: Modes = { directory: 0o700, file: 0o600 }
+export const OWNER_ONLY_MODES: PermissionModes = { directory: 0o700, file: 0o600 }
 
 /**
  * Creates directories below a data directory, and syncs their parents so that they survive a power failure. All methods
  * throw plain system errors, which the stores convert.
  */
-export class DurableDirectories {
+export class DurableDirectoryTree {
   /** The data directory itself; it must exist. Absolute. */
   readonly root: string
   /** For unfinished files. They are never served, and deleted at the next start. */
   readonly tmp: string
   /** For damaged files. */
   readonly quarantine: string
-  readonly modes: Modes
+  readonly modes: PermissionModes
   readonly #known = new LRUCache<string, true>({ max: 10_000 })
   readonly #pending = new Map<string, Promise<void>>()
 
-  constructor(root: string, modes: Modes = GROUP_MODES) {
+  constructor(root: string, modes: PermissionModes = GROUP_READABLE_MODES) {
     this.root = root
     this.modes = modes
     this.tmp = join(root, 'tmp')
@@ -54,7 +54,7 @@ export class DurableDirectories {
     try {
       return await action()
     } catch (error) {
-      if (errnoOf(error) !== 'ENOENT') throw error
+      if (getErrnoCode(error) !== 'ENOENT') throw error
       this.#known.clear()
       await this.ensure(directory)
       return action()
@@ -67,23 +67,23 @@ export class DurableDirectories {
     try {
       await mkdir(directory, { mode: this.modes.directory })
     } catch (error) {
-      if (errnoOf(error) !== 'EEXIST') throw error
+      if (getErrnoCode(error) !== 'EEXIST') throw error
     }
     // Syncs an existing directory too, because its creator may have been killed before it could.
-    await syncDirectory(parent)
+    await fsyncDirectory(parent)
     this.#known.set(directory, true)
   }
 }
 
 /** Syncs the entries of a directory, if the file system supports that. */
-export async function syncDirectory(directory: string): Promise<void> {
+export async function fsyncDirectory(directory: string): Promise<void> {
   // Windows cannot sync a directory.
   if (process.platform === 'win32') return
   const handle = await open(directory, 'r')
   try {
     await handle.sync()
   } catch (error) {
-    if (!['EINVAL', 'ENOTSUP', 'ENOSYS'].includes(errnoOf(error) ?? '')) throw error
+    if (!['EINVAL', 'ENOTSUP', 'ENOSYS'].includes(getErrnoCode(error) ?? '')) throw error
   } finally {
     await handle.close()
   }

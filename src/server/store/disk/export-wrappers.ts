@@ -1,8 +1,8 @@
 import { isMirrorError } from '../../../base/errors.ts'
 import { ByteReader } from '../../../base/files/byte-reader.ts'
 import { decompress, isCompressed } from '../../../base/files/decompress.ts'
-import { expandsTooMuch, MAX_RATIO } from '../../../base/files/expansion-limit.ts'
-import { invalidExport, unsupportedFile } from '../directory-entry.ts'
+import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../../base/files/expansion-limit.ts'
+import { invalidExportError, unsupportedImportFileError } from '../directory-entry.ts'
 
 const undo = (what: string, command: string): string => `${what}. Run "${command}", and import the result`
 /** The size of a tar header. */
@@ -46,7 +46,7 @@ const WRAPPERS: readonly (readonly [signatures: readonly (string | RegExp)[], ex
  * The tar in a file that may be compressed with gzip or zstd.
  * @throws MirrorError `REQUEST_INVALID`, which names any other wrapper; what `file` throws
  */
-export async function* unwrapExport(file: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+export async function* decompressExport(file: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   using outer = new ByteReader(file)
   using inner = (await isCompressed(outer)) ? new ByteReader(expand(outer)) : undefined
   const reader = inner ?? outer
@@ -54,9 +54,9 @@ export async function* unwrapExport(file: AsyncIterable<Uint8Array>): AsyncGener
   if (head.toString('latin1', 257, 262) === 'ustar') return yield* reader.read()
   const subject = inner === undefined ? 'it' : 'after decompression, it'
   const wrapper = await findWrapper(reader)
-  if (wrapper !== undefined) throw unsupportedFile(`${subject} is ${wrapper}`)
+  if (wrapper !== undefined) throw unsupportedImportFileError(`${subject} is ${wrapper}`)
   const other = 'not a tar file. If the export was split, encrypted or packed for the transfer, undo that first'
-  throw invalidExport(`${subject} is ${head.length === 0 ? 'empty' : other}`)
+  throw invalidExportError(`${subject} is ${head.length === 0 ? 'empty' : other}`)
 }
 
 async function findWrapper(reader: ByteReader): Promise<string | undefined> {
@@ -75,17 +75,21 @@ async function* expand(reader: ByteReader): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of decompress(reader)) {
       size += chunk.length
-      if (expandsTooMuch(size, reader.received)) {
+      if (isDecompressionBomb(size, reader.received)) {
         const advice = 'If you trust the file, decompress it, and import the result'
-        throw unsupportedFile(`it expands to more than ${MAX_RATIO} times its size, which is the limit. ${advice}`)
+        throw unsupportedImportFileError(
+          `it expands to more than ${MAX_COMPRESSION_RATIO} times its size, which is the limit. ${advice}`,
+        )
       }
       yield chunk
     }
   } catch (error) {
     if (isMirrorError(error)) throw error
     if (Object(error).code === 'ZSTD_error_frameParameter_windowTooLarge') {
-      throw unsupportedFile(undo('its zstd window needs more than 128 MiB of memory', 'zstd -d --long=31 FILE'))
+      throw unsupportedImportFileError(
+        undo('its zstd window needs more than 128 MiB of memory', 'zstd -d --long=31 FILE'),
+      )
     }
-    throw invalidExport('its compressed data is damaged or incomplete', error)
+    throw invalidExportError('its compressed data is damaged or incomplete', error)
   }
 }

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../../base/errors.ts'
-import { storageError } from '../../../base/files/storage-error.ts'
+import { toStorageError } from '../../../base/files/storage-error.ts'
 import type { BlobReader } from '../blob-store.ts'
-import type { DurableDirectories } from './durable-directories.ts'
-import type { SharedHandle } from './shared-handle.ts'
+import type { DurableDirectoryTree } from './durable-directories.ts'
+import type { RefCountedFileHandle } from './shared-handle.ts'
 import { TempFile } from './temp-file.ts'
 
 /**
@@ -48,7 +48,7 @@ export class GrowingFile implements AsyncDisposable {
   }
 
   /** Creates an empty file. The caller disposes of it. */
-  static async open(directories: DurableDirectories): Promise<GrowingFile> {
+  static async open(directories: DurableDirectoryTree): Promise<GrowingFile> {
     return new GrowingFile(await TempFile.open(directories))
   }
 
@@ -151,9 +151,9 @@ export class GrowingFile implements AsyncDisposable {
 class GrowingFileReader implements BlobReader {
   readonly #file: GrowingFile
   readonly #path: string
-  #shared: SharedHandle | undefined
+  #shared: RefCountedFileHandle | undefined
 
-  constructor(file: GrowingFile, shared: SharedHandle) {
+  constructor(file: GrowingFile, shared: RefCountedFileHandle) {
     this.#file = file
     this.#path = file.path
     this.#shared = shared
@@ -170,7 +170,7 @@ class GrowingFileReader implements BlobReader {
       const { bytesRead } = await this.#shared.handle.read(buffer, 0, wanted, position)
       return bytesRead
     } catch (error) {
-      throw storageError('read', this.#path, error)
+      throw toStorageError('read', this.#path, error)
     }
   }
 

@@ -10,9 +10,9 @@ import {
 } from 'keyv'
 import { z } from 'zod'
 import { replaceFile } from '../../../base/files/replace-file.ts'
-import { errnoOf, unlessMissing } from '../../../base/files/storage-error.ts'
-import type { MetadataStorage } from '../keyv-metadata-cache.ts'
-import type { DurableDirectories } from './durable-directories.ts'
+import { fallbackIfMissing, getErrnoCode } from '../../../base/files/storage-error.ts'
+import type { MetadataStorageAdapter } from '../keyv-metadata-cache.ts'
+import type { DurableDirectoryTree } from './durable-directories.ts'
 
 const Entry = z.object({ key: z.string(), value: z.any(), expires: z.number().optional() })
 type Entry = z.infer<typeof Entry>
@@ -22,13 +22,13 @@ type Entry = z.infer<typeof Entry>
  * synced, and a file damaged by a power failure counts as a miss. Needs `serialization: false`. Throws plain system
  * errors, which Keyv turns into `error` events.
  */
-export class MetadataFiles extends EventEmitter implements MetadataStorage {
+export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdapter {
   /** Part of the name of every file; Keyv sets it. */
   namespace?: string | undefined
-  readonly #directories: DurableDirectories
+  readonly #directories: DurableDirectoryTree
   readonly #root: string
 
-  constructor(directories: DurableDirectories) {
+  constructor(directories: DurableDirectoryTree) {
     super()
     this.#directories = directories
     this.#root = join(directories.root, 'metadata')
@@ -63,14 +63,14 @@ export class MetadataFiles extends EventEmitter implements MetadataStorage {
   }
 
   async delete(key: string): Promise<boolean> {
-    return unlessMissing(
+    return fallbackIfMissing(
       rm(this.#path(key)).then(() => true),
       false,
     )
   }
 
   async clear(): Promise<void> {
-    for (const shard of await unlessMissing(readdir(this.#root), [])) {
+    for (const shard of await fallbackIfMissing(readdir(this.#root), [])) {
       await rm(join(this.#root, shard), { recursive: true, force: true })
     }
   }
@@ -97,7 +97,7 @@ export class MetadataFiles extends EventEmitter implements MetadataStorage {
       if (!entry.success || (entry.data.expires ?? Number.POSITIVE_INFINITY) <= Date.now()) return undefined
       return entry.data
     } catch (error) {
-      if (errnoOf(error) === 'ENOENT' || error instanceof SyntaxError) return undefined
+      if (getErrnoCode(error) === 'ENOENT' || error instanceof SyntaxError) return undefined
       throw error
     }
   }

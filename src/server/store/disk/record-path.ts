@@ -22,7 +22,7 @@ function encodeRecordName(name: string): string {
 }
 
 /** The inverse of `encodeRecordName`. Undefined for text that it never returns. */
-export function decodeName(encoded: string): string | undefined {
+export function decodeRecordName(encoded: string): string | undefined {
   if (!ENCODED.test(encoded)) return undefined
   const name = Buffer.from(encoded.replace(/%(..)/g, toByte), 'latin1').toString('utf8')
   try {
@@ -33,24 +33,24 @@ export function decodeName(encoded: string): string | undefined {
 }
 
 /** The file of a record, e.g. `a/b.json`, relative to the directory of all records. */
-export function recordFile(key: readonly string[]): string {
+export function recordFilePath(key: readonly string[]): string {
   assertRecordKey(key)
-  return `${recordDirectory(key)}.json`
+  return `${recordDirectoryPath(key)}.json`
 }
 
 /** The inverse of `recordFilePath`. Undefined for a path that it never returns. */
-export function findRecordKey(file: string): string[] | undefined {
+export function parseRecordFilePath(file: string): string[] | undefined {
   const names = file
     .replace(/\.json$/, '')
     .replaceAll('%/', '')
     .split('/')
-    .map(decodeName)
+    .map(decodeRecordName)
   const key = names.filter((name) => name !== undefined)
-  return key.length === names.length && recordFile(key) === file ? key : undefined
+  return key.length === names.length && recordFilePath(key) === file ? key : undefined
 }
 
 /** The directory of the records below a prefix. A name too long for one directory continues in the next: `aaa%/bbb`. */
-export function recordDirectory(prefix: readonly string[]): string {
+export function recordDirectoryPath(prefix: readonly string[]): string {
   return join(...prefix.flatMap((name) => splitIntoSegments(encodeRecordName(name))))
 }
 

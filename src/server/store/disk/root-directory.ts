@@ -2,11 +2,11 @@ import type { Stats } from 'node:fs'
 import { mkdir, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { errnoOf, storageError } from '../../../base/files/storage-error.ts'
-import { syncDirectory } from './durable-directories.ts'
+import { getErrnoCode, toStorageError } from '../../../base/files/storage-error.ts'
+import { fsyncDirectory } from './durable-directories.ts'
 
 /** The data directory or state directory of the configuration. */
-export interface RootDirectory {
+export interface StorageRootDirectory {
   /** For messages. */
   readonly name: 'data directory' | 'state directory'
   readonly key: 'dataDir' | 'stateDir'
@@ -20,28 +20,31 @@ export interface RootDirectory {
  * Creates the directory and its parents, unless they exist. Throws plain system errors. It avoids the recursive `mkdir`
  * of Node.js, which does not report a read-only file system, and hangs if a parent rejects new directories.
  */
-export async function makeRootDirectory({ path, mode }: Pick<RootDirectory, 'path' | 'mode'>): Promise<void> {
+export async function createStorageRoot({ path, mode }: Pick<StorageRootDirectory, 'path' | 'mode'>): Promise<void> {
   try {
     await mkdir(path, { mode })
   } catch (error) {
     const parent = dirname(path)
-    if (errnoOf(error) === 'EEXIST' && (await isDirectory(path))) return
-    if (errnoOf(error) !== 'ENOENT' || (await isDirectory(parent))) throw error
-    await makeRootDirectory({ path: parent, mode })
-    return makeRootDirectory({ path, mode })
+    if (getErrnoCode(error) === 'EEXIST' && (await isDirectory(path))) return
+    if (getErrnoCode(error) !== 'ENOENT' || (await isDirectory(parent))) throw error
+    await createStorageRoot({ path: parent, mode })
+    return createStorageRoot({ path, mode })
   }
   // A parent without read permission cannot be synced, but the directory exists.
-  await syncDirectory(dirname(path)).catch(() => undefined)
+  await fsyncDirectory(dirname(path)).catch(() => undefined)
 }
 
 /** Explains why the directory cannot be used, and what to do. A `MirrorError` passes through. */
-export async function rootDirectoryError({ name, key, path }: RootDirectory, cause: unknown): Promise<MirrorError> {
-  const remedy = isMirrorError(cause) ? undefined : remedies[errnoOf(cause) ?? '']
-  if (remedy === undefined) return storageError(`open ${name}`, path, cause)
+export async function explainStorageRootError(
+  { name, key, path }: StorageRootDirectory,
+  cause: unknown,
+): Promise<MirrorError> {
+  const remedy = isMirrorError(cause) ? undefined : remedies[getErrnoCode(cause) ?? '']
+  if (remedy === undefined) return toStorageError(`open ${name}`, path, cause)
   const { found, stats } = await nearest(path)
   const owner = `mode 0${(stats.mode & 0o7777).toString(8)}, owner ${stats.uid}:${stats.gid}`
   const where = found === path ? owner : `${found} has ${owner}`
-  const message = `Cannot write ${name} ${path} as uid ${process.geteuid?.() ?? 'unknown'}, ${where}: ${errnoOf(cause)}. ${remedy}, or choose another ${key}.`
+  const message = `Cannot write ${name} ${path} as uid ${process.geteuid?.() ?? 'unknown'}, ${where}: ${getErrnoCode(cause)}. ${remedy}, or choose another ${key}.`
   return new MirrorError('CONFIGURATION', message, { key }, cause)
 }
 

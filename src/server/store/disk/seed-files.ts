@@ -4,8 +4,8 @@ import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../../../base/errors.ts'
-import { describeErrno, errnoOf } from '../../../base/files/storage-error.ts'
-import { unpackDirectory } from './directory-archive.ts'
+import { describeErrno, getErrnoCode } from '../../../base/files/storage-error.ts'
+import { unpackExportArchive } from './directory-archive.ts'
 
 /** A file with such a name must be importable. Unsupported compression is included, so that it is reported. */
 const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
@@ -15,13 +15,13 @@ const SKIPPED_NAME = /^\.|^lost\+found$|\.(?:part|partial|filepart|crdownload|tm
 const READ_BYTES = 256 * 1024
 
 /** The record is in the data directory, so that it cannot outlive the items. */
-export const SEED_KEY = ['seed']
+export const SEED_RECORD_KEY = ['seed']
 
 const ImportedFile = z.object({ sha256: z.string(), size: z.number(), items: z.number(), stamp: z.string().optional() })
 type ImportedFile = z.infer<typeof ImportedFile>
 
 /** Records which seed files were imported. A missing or damaged record counts as a first start. */
-export const SeedRecord = z
+export const SeedImportRecord = z
   .object({
     /** Whether all files of a seed were imported at least once. */
     hasSucceeded: z.boolean(),
@@ -30,7 +30,7 @@ export const SeedRecord = z
     problems: z.array(z.string()),
   })
   .catch(() => ({ hasSucceeded: false, files: [], problems: [] }))
-export type SeedRecord = z.infer<typeof SeedRecord>
+export type SeedImportRecord = z.infer<typeof SeedImportRecord>
 
 export interface SeedFile {
   readonly path: string
@@ -43,7 +43,7 @@ export interface SeedFile {
  * Returns the exports' paths in order, and the names of other entries.
  * @throws MirrorError `CONFIGURATION` if there is no export
  */
-export async function listSeed(seed: string): Promise<{ paths: string[]; ignored: string[] }> {
+export async function listSeedFiles(seed: string): Promise<{ paths: string[]; ignored: string[] }> {
   if (!(await stat(seed).catch(failToRead)).isDirectory()) return { paths: [seed], ignored: [] }
   const names = (await readdir(seed).catch(failToRead)).filter((name) => !SKIPPED_NAME.test(name))
   const paths: string[] = []
@@ -61,7 +61,7 @@ export async function listSeed(seed: string): Promise<{ paths: string[]; ignored
 }
 
 async function startsAsExport(path: string): Promise<boolean> {
-  for await (const _ of unpackDirectory(readSeedFile(await statSeedFile(path)))) break
+  for await (const _ of unpackExportArchive(readSeedFile(await statSeedFile(path)))) break
   return true
 }
 
@@ -88,8 +88,8 @@ export async function* readSeedFile({ path }: SeedFile, signal?: AbortSignal): A
  * Finds the imported file with the same content. Calls `read` only if the size and the stamp are inconclusive.
  * @throws the errors of `read`
  */
-export async function findImported(
-  { files }: SeedRecord,
+export async function findImportedSeedFile(
+  { files }: SeedImportRecord,
   file: SeedFile,
   read: () => AsyncIterable<Uint8Array>,
 ): Promise<ImportedFile | undefined> {
@@ -107,6 +107,6 @@ export function seedError(message: string, cause?: unknown): MirrorError {
 }
 
 function failToRead(error: unknown): never {
-  if (errnoOf(error) === 'ENOENT') throw seedError('it does not exist. Check the path and the mount', error)
+  if (getErrnoCode(error) === 'ENOENT') throw seedError('it does not exist. Check the path and the mount', error)
   throw seedError(`it cannot be read (${describeErrno(error)}). Check that the mirror's user can read it`, error)
 }

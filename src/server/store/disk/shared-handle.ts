@@ -1,7 +1,7 @@
 import type { FileHandle } from 'node:fs/promises'
 
 /** An open file with several users. Each calls `release` once, and the last one closes the file. */
-export class SharedHandle {
+export class RefCountedFileHandle {
   readonly handle: FileHandle
   #users = 1
 

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errnoOf } from '../../../base/files/storage-error.ts'
+import { getErrnoCode } from '../../../base/files/storage-error.ts'
 
 /** Enough for the lock, a renewed certificate and some lines in journals. */
 const RESERVE_BYTES = 256 * 1024
@@ -10,7 +10,7 @@ const RESERVE_BYTES = 256 * 1024
  * Reserves disk space for the next start, in the file `reserve`. Without it, a process could not lock its directory on
  * a full disk. It could then neither serve its cache nor make room by eviction or a purge.
  */
-export class StartReserve {
+export class StartupDiskReserve {
   readonly #file: string
   readonly #expendable: readonly string[]
 
@@ -29,7 +29,7 @@ export class StartReserve {
       try {
         return await start()
       } catch (error) {
-        if (!['ENOSPC', 'EDQUOT'].includes(errnoOf(error) ?? '')) throw error
+        if (!['ENOSPC', 'EDQUOT'].includes(getErrnoCode(error) ?? '')) throw error
         await rm(file, { force: true })
       }
     }

@@ -1,15 +1,15 @@
 import { chmod, readdir, rm, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { FolderLock } from '../../../base/files/folder-lock.ts'
+import { DirectoryLock } from '../../../base/files/folder-lock.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
-import { ignoreFixedMode } from '../../../base/runtime/file-mode.ts'
-import type { StateStore } from '../state-store.ts'
-import { DiskJournals } from './disk-journals.ts'
+import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
+import type { InstanceStateStore } from '../state-store.ts'
+import { DiskJournalStore } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
-import { DurableDirectories, PRIVATE_MODES } from './durable-directories.ts'
-import { makeRootDirectory, rootDirectoryError } from './root-directory.ts'
-import { StartReserve } from './start-reserve.ts'
+import { DurableDirectoryTree, OWNER_ONLY_MODES } from './durable-directories.ts'
+import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
+import { StartupDiskReserve } from './start-reserve.ts'
 
 export interface StateDirectoryOptions {
   /** Created if it does not exist, with its parents. Only one process may use it. */
@@ -35,19 +35,21 @@ export interface StateDirectoryOptions {
  * The caller disposes of it after all use, which closes every journal and releases the lock.
  * @throws MirrorError `CONFIGURATION` if it cannot be written or is in use; `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openStateDirectory(options: StateDirectoryOptions): Promise<StateStore & AsyncDisposable> {
+export async function openStateDirectory(
+  options: StateDirectoryOptions,
+): Promise<InstanceStateStore & AsyncDisposable> {
   const stateDir = resolve(options.stateDir)
-  const directories = new DurableDirectories(stateDir, PRIVATE_MODES)
-  const root = { name: 'state directory', key: 'stateDir', path: stateDir, mode: PRIVATE_MODES.directory } as const
+  const directories = new DurableDirectoryTree(stateDir, OWNER_ONLY_MODES)
+  const root = { name: 'state directory', key: 'stateDir', path: stateDir, mode: OWNER_ONLY_MODES.directory } as const
   const journalDirectory = join(stateDir, 'journals')
   await using opened = new AsyncDisposableStack()
   try {
-    await makeRootDirectory(root)
+    await createStorageRoot(root)
     const { log, lockDir = stateDir, onLost } = options
     if (lockDir !== false) {
-      const reserve = new StartReserve(lockDir)
+      const reserve = new StartupDiskReserve(lockDir)
       opened.defer(() => reserve.allocate())
-      const lock = await reserve.use(() => FolderLock.acquire({ directory: lockDir, key: 'stateDir', log, onLost }))
+      const lock = await reserve.use(() => DirectoryLock.acquire({ directory: lockDir, key: 'stateDir', log, onLost }))
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
     let isPrivate = true
@@ -61,9 +63,9 @@ export async function openStateDirectory(options: StateDirectoryOptions): Promis
     }
     await removeLeftovers(directories.tmp)
   } catch (error) {
-    throw await rootDirectoryError(root, error)
+    throw await explainStorageRootError(root, error)
   }
-  const journals = new DiskJournals(directories, journalDirectory, options.log)
+  const journals = new DiskJournalStore(directories, journalDirectory, options.log)
   opened.defer(() => journals.close())
   const resources = opened.move()
   return {
@@ -81,7 +83,7 @@ async function restrictToOwner(directory: string): Promise<boolean> {
   if (process.platform === 'win32') return true
   const isRestricted = async () => ((await stat(directory)).mode & 0o077) === 0
   if (await isRestricted()) return true
-  await chmod(directory, PRIVATE_MODES.directory).catch(ignoreFixedMode)
+  await chmod(directory, OWNER_ONLY_MODES.directory).catch(ignoreUnsupportedChmod)
   return await isRestricted()
 }
 

@@ -2,9 +2,9 @@ import { randomUUID } from 'node:crypto'
 import { open, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { replaceFile } from '../../../base/files/replace-file.ts'
-import { ignoreFixedMode } from '../../../base/runtime/file-mode.ts'
-import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
-import { SharedHandle } from './shared-handle.ts'
+import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
+import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
+import { RefCountedFileHandle } from './shared-handle.ts'
 
 /**
  * An unfinished file in `tmp/`, until `publish` renames it. Disposing of an unpublished file deletes it. After a crash,
@@ -13,21 +13,21 @@ import { SharedHandle } from './shared-handle.ts'
  */
 export class TempFile implements AsyncDisposable {
   readonly path: string
-  readonly #directories: DurableDirectories
-  #file: SharedHandle | undefined
+  readonly #directories: DurableDirectoryTree
+  #file: RefCountedFileHandle | undefined
   #size = 0
 
-  private constructor(directories: DurableDirectories, path: string, file: SharedHandle) {
+  private constructor(directories: DurableDirectoryTree, path: string, file: RefCountedFileHandle) {
     this.#directories = directories
     this.path = path
     this.#file = file
   }
 
   /** Creates an empty file. The caller disposes of it. */
-  static async open(directories: DurableDirectories): Promise<TempFile> {
+  static async open(directories: DurableDirectoryTree): Promise<TempFile> {
     const path = join(directories.tmp, randomUUID())
     const handle = await directories.within(directories.tmp, () => open(path, 'wx+', 0o600))
-    return new TempFile(directories, path, new SharedHandle(handle))
+    return new TempFile(directories, path, new RefCountedFileHandle(handle))
   }
 
   /** The size of the file, in bytes. */
@@ -51,7 +51,7 @@ export class TempFile implements AsyncDisposable {
   }
 
   /** Returns a handle that stays open until the reader releases it, even if the file is published or deleted. */
-  share(): SharedHandle {
+  share(): RefCountedFileHandle {
     return this.#open().share()
   }
 
@@ -59,10 +59,10 @@ export class TempFile implements AsyncDisposable {
   async publish(destination: string, mode: number): Promise<void> {
     const { handle } = this.#open()
     const directory = dirname(destination)
-    await handle.chmod(mode).catch(ignoreFixedMode)
+    await handle.chmod(mode).catch(ignoreUnsupportedChmod)
     await handle.sync()
     await this.#directories.within(directory, () => replaceFile(this.path, destination))
-    await syncDirectory(directory)
+    await fsyncDirectory(directory)
     await this.#close()
   }
 
@@ -73,7 +73,7 @@ export class TempFile implements AsyncDisposable {
     await rm(this.path, { force: true }).catch(() => undefined)
   }
 
-  #open(): SharedHandle {
+  #open(): RefCountedFileHandle {
     if (this.#file === undefined) throw new Error('the temporary file is closed')
     return this.#file
   }

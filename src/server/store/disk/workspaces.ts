@@ -1,17 +1,17 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { storageError, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { toStorageError, withStorageErrors } from '../../../base/files/storage-error.ts'
 
 const PREFIX = 'work-'
 
 /** True for the name of a directory that `DiskTempWorkspaceFactory` created. */
-export function isWorkspaceName(name: string): boolean {
+export function isTempWorkspaceName(name: string): boolean {
   return name.startsWith(PREFIX)
 }
 
 /** Temporary directories in `tmp/` of the data directory. */
-export class DiskWorkspaces {
+export class DiskTempWorkspaceFactory {
   readonly #tmp: string
 
   constructor(tmp: string) {
@@ -22,15 +22,15 @@ export class DiskWorkspaces {
    * Creates an empty directory, which is deleted when the caller disposes of it.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  async create(): Promise<DiskWorkspace> {
+  async create(): Promise<DiskTempWorkspace> {
     const path = join(this.#tmp, PREFIX + randomUUID())
     await withStorageErrors('create', path, () => mkdir(path, { mode: 0o700 }))
-    return new DiskWorkspace(path)
+    return new DiskTempWorkspace(path)
   }
 }
 
 /** A temporary directory. */
-export class DiskWorkspace implements AsyncDisposable {
+export class DiskTempWorkspace implements AsyncDisposable {
   readonly path: string
 
   constructor(path: string) {
@@ -42,7 +42,7 @@ export class DiskWorkspace implements AsyncDisposable {
     try {
       return await work()
     } catch (error) {
-      throw error instanceof Error && 'syscall' in error ? storageError('write', this.path, error) : error
+      throw error instanceof Error && 'syscall' in error ? toStorageError('write', this.path, error) : error
     }
   }
 

@@ -1,91 +1,95 @@
 import { html } from 'hono/html'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { CatalogVersion } from '../../operations/catalog/address-details.ts'
-import { type CachedAddress, isCached, platformOf } from '../../operations/catalog/cached-address.ts'
-import type { Markup } from '../code-block.ts'
-import { badge, errorNotice, section, table } from '../elements.ts'
-import { formatDate } from '../format.ts'
-import { formatSize } from '../state-line.ts'
 import {
-  cachedFact,
-  firstCached,
-  identifier,
-  listVersions,
-  selectVersion,
-  signer,
-  subject,
-  versionLink,
-  waitingText,
+  type CatalogEntry,
+  getCatalogItemPlatform,
+  isCatalogItemCached,
+} from '../../operations/catalog/cached-address.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
+import { formatDate } from '../format.ts'
+import { formatSizeForPage } from '../state-line.ts'
+import {
+  formatFirstCachedDate,
+  formatWaitingPeriodNotice,
+  paginateCatalogVersions,
+  renderAddressHeader,
+  renderCachedVersionCount,
+  renderSigner,
+  renderVersionLink,
+  selectVersionFromUrl,
+  toTerraformIdentifier,
 } from './address-facts.ts'
-import type { CatalogVisit } from './catalog-visit.ts'
+import type { CatalogPageContext } from './catalog-visit.ts'
 
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 
 /** Shows a provider or program: its snippet, signer, cached versions by platform, and the packages of one version. */
-export async function providerPage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
+export async function renderProviderPage(visit: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
   const { catalog, viewer } = visit
-  const { version, constraint, source } = selectVersion(visit, cached)
+  const { version, constraint, source } = selectVersionFromUrl(visit, cached)
   const versions = await catalog.details.versions(viewer.filter, cached)
   // An in-house version may fail verification, which must not hide the other versions.
   const { packages, failure } = await catalog.details.packages(cached, version).then(
     (packages) => ({ packages, failure: undefined }),
-    (error: unknown) => ({ packages: [], failure: errorNotice(visit.report(error)) }),
+    (error: unknown) => ({ packages: [], failure: renderErrorNotice(visit.report(error)) }),
   )
   const code = `terraform {
   required_providers {
-    ${identifier(cached.path.split('/')[1] ?? '')} = {
+    ${toTerraformIdentifier(cached.path.split('/')[1] ?? '')} = {
       source  = "${source}"
       version = "${constraint}"
     }
   }
 }
 `
-  const program = findProgram(cached.address)
+  const program = findProgramByAddress(cached.address)
   const snippet = program
     ? { caption: 'Shell', code: `terramirror install ${program.name}@${version}\n` }
     : { caption: 'versions.tf', code }
   const facts = {
-    'Signed by': signer(packages[0]?.authentication, { withKey: true }),
-    Cached: cachedFact(cached, versions),
+    'Signed by': renderSigner(packages[0]?.authentication, { withKey: true }),
+    Cached: renderCachedVersionCount(cached, versions),
   }
-  const legend = html`<ul class="legend"><li>${badge('good', 'Cached')}</li><li>${badge('open', 'Available')} on first use</li><li>${badge('none', 'Not available')}</li></ul>`
-  const packageTable = table(`Packages of version ${version}`, packages, [
+  const legend = html`<ul class="legend"><li>${renderStatusBadge('good', 'Cached')}</li><li>${renderStatusBadge('open', 'Available')} on first use</li><li>${renderStatusBadge('none', 'Not available')}</li></ul>`
+  const packageTable = renderHtmlTable(`Packages of version ${version}`, packages, [
     { title: 'Platform', style: 'line', cell: ({ platform }) => platform },
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
   ])
-  return html`${subject(visit, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
-${section('Packages', `Version ${version}`, failure ?? packageTable)}
-${section('Versions', legend, matrix(visit, cached, versions))}`
+  return html`${renderAddressHeader(visit, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
+${renderSection('Packages', `Version ${version}`, failure ?? packageTable)}
+${renderSection('Versions', legend, matrix(visit, cached, versions))}`
 }
 
-function matrix(visit: CatalogVisit, cached: CachedAddress, versions: readonly CatalogVersion[]): Markup {
-  const { rows, footer } = listVersions(visit, versions)
-  const used = new Set(cached.items.map(platformOf))
+function matrix(visit: CatalogPageContext, cached: CatalogEntry, versions: readonly CatalogVersion[]): HtmlMarkup {
+  const { rows, footer } = paginateCatalogVersions(visit, versions)
+  const used = new Set(cached.items.map(getCatalogItemPlatform))
   const chosen = [...new Set([...USUAL_PLATFORMS.filter((each) => used.has(each)), ...used, ...USUAL_PLATFORMS])]
   const platforms = chosen.slice(0, USUAL_PLATFORMS.length)
   const hasDates = rows.some(({ publishedAt }) => publishedAt !== undefined)
-  const cell = ({ items, platforms: published }: CatalogVersion, platform: string): Markup => {
+  const cell = ({ items, platforms: published }: CatalogVersion, platform: string): HtmlMarkup => {
     const word = (text: string) => html`<span class="unseen">${text}</span>`
-    const item = items.find((each) => platformOf(each) === platform)
-    if (item !== undefined && isCached(item)) return badge('good', word('Cached'))
+    const item = items.find((each) => getCatalogItemPlatform(each) === platform)
+    if (item !== undefined && isCatalogItemCached(item)) return renderStatusBadge('good', word('Cached'))
     // Many lists name no platforms.
-    const isUnknown = published.length === 0 && items.every(isCached) && visit.site.mode !== 'sealed'
+    const isUnknown = published.length === 0 && items.every(isCatalogItemCached) && visit.site.mode !== 'sealed'
     const isAvailable = item !== undefined || published.includes(platform) || isUnknown
-    return isAvailable ? badge('open', word('Available')) : badge('none', word('Not available'))
+    return isAvailable ? renderStatusBadge('open', word('Available')) : renderStatusBadge('none', word('Not available'))
   }
-  const cells = (row: CatalogVersion): Markup => {
+  const cells = (row: CatalogVersion): HtmlMarkup => {
     if (row.availableAt !== undefined)
-      return html`<td colspan="${platforms.length + 2}">${waitingText(row.availableAt)}</td>`
+      return html`<td colspan="${platforms.length + 2}">${formatWaitingPeriodNotice(row.availableAt)}</td>`
     const size = row.items.reduce((sum, item) => sum + item.size, 0)
-    return html`<td data-label="Cached">${firstCached(row) || '–'}</td><td class="number" data-label="Size">${size === 0 ? '–' : formatSize(size)}</td>
+    return html`<td data-label="Cached">${formatFirstCachedDate(row) || '–'}</td><td class="number" data-label="Size">${size === 0 ? '–' : formatSizeForPage(size)}</td>
 ${platforms.map((platform) => html`<td class="cell" data-label="${platform}">${cell(row, platform)}</td>`)}`
   }
   return html`<table class="list matrix"><caption class="unseen">Versions and their platforms, newest first</caption>
 <thead><tr><th scope="col">Version</th>${hasDates && html`<th scope="col">Released</th>`}<th scope="col">First cached</th><th scope="col" class="number">Size</th>
 ${platforms.map((platform) => html`<th scope="col" class="cell">${platform.split('_')[0]}_<wbr>${platform.split('_')[1]}</th>`)}</tr></thead>
 <tbody>${rows.map(
-    (row) => html`<tr class="${row.items.length === 0 && 'later'}"><th scope="row">${versionLink(visit, row)}</th>
+    (row) => html`<tr class="${row.items.length === 0 && 'later'}"><th scope="row">${renderVersionLink(visit, row)}</th>
 ${hasDates && html`<td data-label="Released">${row.publishedAt === undefined ? '–' : formatDate(row.publishedAt)}</td>`}${cells(row)}</tr>`,
   )}</tbody></table>${footer}`
 }

@@ -2,29 +2,29 @@ import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { raw } from 'hono/html'
 import { LRUCache } from 'lru-cache'
-import { Budget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { StoppableThread } from '../../../base/concurrency/stoppable-thread.ts'
 import { isMirrorError } from '../../../base/errors.ts'
-import { KEEP_DOCS_MS } from '../../operations/catalog/module-docs.ts'
-import type { Markup } from '../code-block.ts'
+import { MODULE_DOCS_TTL_MS } from '../../operations/catalog/module-docs.ts'
+import type { HtmlMarkup } from '../code-block.ts'
 
 /** A short grace period: a stuck parser never reaches the event loop, and the thread has no native objects. */
 const THREAD = { maxHeapMb: 64, maxYoungMb: 8, graceMs: 100 }
 /** Includes the start of the thread. */
 const RENDER_LIMIT_MS = 5_000
 
-const thread = new Budget({ name: 'READMEs', total: 1, maxWaitMs: RENDER_LIMIT_MS })
+const thread = new ResourceBudget({ name: 'READMEs', total: 1, maxWaitMs: RENDER_LIMIT_MS })
 /** HTML by the digest of its Markdown. Concurrent views share one result. */
 const rendered = new LRUCache<string, string, string>({
   maxSize: 4_000_000,
   sizeCalculation: (text) => text.length + 100,
-  ttl: KEEP_DOCS_MS,
+  ttl: MODULE_DOCS_TTL_MS,
   ttlAutopurge: true,
   fetchMethod: (_digest, _stale, { context }) => renderInThread(context),
 })
 
 /** Renders a README in bounded time and memory, outside the main thread. If that fails, it is shown as plain text. */
-export async function renderReadme(text: string): Promise<Markup> {
+export async function renderReadme(text: string): Promise<HtmlMarkup> {
   try {
     return raw(await rendered.forceFetch(hash('sha256', text), { context: text }))
   } catch (error) {

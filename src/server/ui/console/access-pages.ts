@@ -1,11 +1,20 @@
 import { html } from 'hono/html'
-import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { AccessRules } from '../../operations/access-rules/access-rules.ts'
-import type { Markup } from '../code-block.ts'
-import { badge, breakable, type Column, type Content, emptyState, heading, section, table } from '../elements.ts'
-import { formatClock, formatCount, formatDate, formatDuration } from '../format.ts'
-import type { ConsolePage, ConsoleVisit } from './console-visit.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import {
+  type HtmlContent,
+  type HtmlTableColumn,
+  renderBreakableName,
+  renderEmptyState,
+  renderHtmlTable,
+  renderPageHeading,
+  renderSection,
+  renderStatusBadge,
+} from '../elements.ts'
+import { formatCountWithNoun, formatDate, formatDuration, formatTimeOfDay } from '../format.ts'
+import type { ConsolePage, ConsolePageContext } from './console-visit.ts'
 
 const PAGES = { Policies: 'policies', Identities: 'identities', Tokens: 'tokens' }
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1_000 }
@@ -14,12 +23,12 @@ const EXPIRES_SOON_MS = 30 * UNITS_MS.day
 type Policy = NonNullable<AccessRules['global']>
 
 /** The rules of the global policy and of each named one, and whom they apply to. */
-export async function policiesPage(visit: ConsoleVisit): Promise<ConsolePage> {
+export async function renderPoliciesPage(visit: ConsolePageContext): Promise<ConsolePage> {
   const { global, named, auth } = visit.operations.accessRules.read()
   const sections = [...named].map(([name, policy], index) => {
     const id = policyId(name)
     // Names may differ only in case, or equal the ID of another element, so `section` would not do.
-    return html`<section id="${id}" aria-labelledby="heading-${index}"><div><h2 id="heading-${index}">${breakable(name)}</h2><p class="key">Named policy</p></div>
+    return html`<section id="${id}" aria-labelledby="heading-${index}"><div><h2 id="heading-${index}">${renderBreakableName(name)}</h2><p class="key">Named policy</p></div>
 <div>${ruleList(policy, listHolders(auth, name))}</div></section>`
   })
   const none = html`<p class="soft">No global policy is configured.</p>`
@@ -27,21 +36,22 @@ export async function policiesPage(visit: ConsoleVisit): Promise<ConsolePage> {
     visit,
     'Policies',
     'A client can use an item only if both the global policy and its named policy allow it.',
-    html`${section('Global policy', '', global ? ruleList(global, 'All clients') : none)}${sections}`,
+    html`${renderSection('Global policy', '', global ? ruleList(global, 'All clients') : none)}${sections}`,
   )
 }
 
 /** The OIDC tokens that the mirror accepts. */
-export async function identitiesPage(visit: ConsoleVisit): Promise<ConsolePage> {
+export async function renderIdentitiesPage(visit: ConsolePageContext): Promise<ConsolePage> {
   const identities = visit.operations.accessRules.read().auth?.identities ?? []
-  const list = table('Identities, in the order in which they are tried', identities, [
+  const list = renderHtmlTable('Identities, in the order in which they are tried', identities, [
     {
       title: 'Name',
       cell: ({ name, isForSignIn }) => html`${name} ${isForSignIn && html`<small>used for sign-in</small>`}`,
     },
     {
       title: 'Issuer',
-      cell: ({ issuer, audience }) => html`${breakable(issuer)} <small>audience ${breakable(audience)}</small>`,
+      cell: ({ issuer, audience }) =>
+        html`${renderBreakableName(issuer)} <small>audience ${renderBreakableName(audience)}</small>`,
     },
     {
       title: 'Claims',
@@ -51,7 +61,7 @@ export async function identitiesPage(visit: ConsoleVisit): Promise<ConsolePage> 
     { title: 'Policy', style: 'line', cell: ({ policy }) => policyLink(policy) },
     { title: 'Admin role', style: 'line', cell: ({ admin }) => (admin ? describeRole(admin) : 'None') },
   ])
-  const empty = emptyState(
+  const empty = renderEmptyState(
     'No identities',
     html`<p class="soft">Add them to <code>auth.identities</code>, so that CI jobs and people need no static token.</p>`,
   )
@@ -60,10 +70,10 @@ export async function identitiesPage(visit: ConsoleVisit): Promise<ConsolePage> 
 }
 
 /** The static tokens of clients and operators, with their expiry. */
-export async function tokensPage(visit: ConsoleVisit): Promise<ConsolePage> {
+export async function renderTokensPage(visit: ConsolePageContext): Promise<ConsolePage> {
   const { auth } = visit.operations.accessRules.read()
   const clients = auth?.tokens ?? []
-  const clientList = table('Tokens of clients', clients, [
+  const clientList = renderHtmlTable('Tokens of clients', clients, [
     {
       title: 'Name',
       style: 'what',
@@ -72,7 +82,7 @@ export async function tokensPage(visit: ConsoleVisit): Promise<ConsolePage> {
     { title: 'Policy', cell: ({ policy }) => policyLink(policy) },
     ...validityColumns(visit.now),
   ])
-  const operatorList = table('Tokens of operators', visit.operators.describe(), [
+  const operatorList = renderHtmlTable('Tokens of operators', visit.operators.describe(), [
     { title: 'Name', style: 'what', cell: ({ name }) => name },
     { title: 'Role', cell: describeRole },
     ...validityColumns(visit.now),
@@ -87,28 +97,28 @@ export async function tokensPage(visit: ConsoleVisit): Promise<ConsolePage> {
     visit,
     'Tokens',
     'Who holds a static token, and for how long. Neither tokens nor their hashes are shown.',
-    html`${section('Clients', '', html`${clients.length === 0 ? html`<p class="soft">No client has a token.</p>` : clientList}<p class="note">${anonymous}</p>`)}
-${section('Operators', '', operatorList)}`,
+    html`${renderSection('Clients', '', html`${clients.length === 0 ? html`<p class="soft">No client has a token.</p>` : clientList}<p class="note">${anonymous}</p>`)}
+${renderSection('Operators', '', operatorList)}`,
   )
 }
 
 function accessPage(
-  { operations }: ConsoleVisit,
+  { operations }: ConsolePageContext,
   title: keyof typeof PAGES,
   lead: string,
-  content: Content,
+  content: HtmlContent,
 ): ConsolePage {
   const where = operations.replica === undefined ? '' : ' at this replica'
-  const main = html`${heading(title, `${lead} These settings are in effect${where} now. To change them, edit the configuration file.`)}
+  const main = html`${renderPageHeading(title, `${lead} These settings are in effect${where} now. To change them, edit the configuration file.`)}
 <nav class="filter" aria-label="Access">${Object.entries(PAGES).map(([label, href]) => html`<a href="${href}"${label === title && html` aria-current="true"`}>${label}</a>`)}</nav>
 ${content}`
   return { title, tab: 'Access', main }
 }
 
-function ruleList(policy: Policy, holders: string): Markup {
-  const rules: Record<string, Content> = {
+function ruleList(policy: Policy, holders: string): HtmlMarkup {
+  const rules: Record<string, HtmlContent> = {
     'Applies to': holders,
-    Mode: !policy.enforce && badge('warning', 'Not enforced: it only reports what it would hide'),
+    Mode: !policy.enforce && renderStatusBadge('warning', 'Not enforced: it only reports what it would hide'),
     Providers: describeSelection(policy.providers),
     Modules: describeSelection(policy.modules),
     'Git repositories': describeSelection(policy.git),
@@ -130,7 +140,7 @@ function ruleList(policy: Policy, holders: string): Markup {
   return html`<dl class="rules">${Object.entries(rules).map(([name, rule]) => rule && html`<dt>${name}</dt><dd>${rule}</dd>`)}</dl>`
 }
 
-function describeSelection(selection: Policy['git']): Content {
+function describeSelection(selection: Policy['git']): HtmlContent {
   if (selection === undefined) return 'None'
   const { include, exclude } = selection
   const list = (patterns: readonly string[]) => patterns.map((each, index) => html`${index > 0 && ', '}${code(each)}`)
@@ -140,7 +150,7 @@ function describeSelection(selection: Policy['git']): Content {
 /** Exact, unlike `formatDuration`. */
 function formatWait(ms: number): string {
   const [unit, size] = Object.entries(UNITS_MS).find(([, each]) => ms % each === 0) ?? ['millisecond', 1]
-  return ms === 0 ? 'no wait' : formatCount(ms / size, unit)
+  return ms === 0 ? 'no wait' : formatCountWithNoun(ms / size, unit)
 }
 
 function listHolders(auth: AccessRules['auth'], name: string): string {
@@ -155,16 +165,18 @@ function listHolders(auth: AccessRules['auth'], name: string): string {
   return holders.join(', ').replace(/^./, (letter) => letter.toUpperCase()) || 'Nobody'
 }
 
-function validityColumns(now: number): Column<{ expires?: number | undefined; revoked?: boolean }>[] {
+function validityColumns(now: number): HtmlTableColumn<{ expires?: number | undefined; revoked?: boolean }>[] {
   return [
     {
       title: 'State',
       style: 'signer short',
       cell: ({ expires = Number.POSITIVE_INFINITY, revoked }) => {
-        if (revoked) return badge('none', 'Revoked')
-        if (now >= expires) return badge('bad', 'Expired')
+        if (revoked) return renderStatusBadge('none', 'Revoked')
+        if (now >= expires) return renderStatusBadge('bad', 'Expired')
         const left = expires - now
-        return left < EXPIRES_SOON_MS ? badge('warning', `Expires in ${formatDuration(left)}`) : badge('good', 'Valid')
+        return left < EXPIRES_SOON_MS
+          ? renderStatusBadge('warning', `Expires in ${formatDuration(left)}`)
+          : renderStatusBadge('good', 'Valid')
       },
     },
     {
@@ -172,16 +184,16 @@ function validityColumns(now: number): Column<{ expires?: number | undefined; re
       style: 'signer',
       // A token that is configured to expire on a date stops working at the start of the next day.
       cell: ({ expires }) =>
-        expires === undefined ? 'No expiry' : `${formatDate(expires - 1)} ${formatClock(expires - 1)}`,
+        expires === undefined ? 'No expiry' : `${formatDate(expires - 1)} ${formatTimeOfDay(expires - 1)}`,
     },
   ]
 }
 
-function describeRole({ role, addresses = [] }: { role: string; addresses?: readonly string[] }): Markup {
+function describeRole({ role, addresses = [] }: { role: string; addresses?: readonly string[] }): HtmlMarkup {
   return html`${role} ${addresses.map((pattern) => html`<small>${code(pattern)}</small>`)}`
 }
 
-function policyLink(name: string | undefined): Content {
+function policyLink(name: string | undefined): HtmlContent {
   return name === undefined ? 'Global only' : html`<a href="policies#${policyId(name)}">${name}</a>`
 }
 
@@ -190,11 +202,11 @@ function policyId(name: string): string {
 }
 
 /** A pattern as it is written in the configuration. */
-function code(pattern: string): Markup {
-  return html`<code>${breakable(findProgram(pattern)?.name ?? pattern)}</code>`
+function code(pattern: string): HtmlMarkup {
+  return html`<code>${renderBreakableName(findProgramByAddress(pattern)?.name ?? pattern)}</code>`
 }
 
 /** False if there are none. */
-function lines(items: readonly Content[]): Content {
+function lines(items: readonly HtmlContent[]): HtmlContent {
   return items.length > 0 && items.map((item) => html`<div>${item}</div>`)
 }

@@ -1,24 +1,28 @@
 import { html } from 'hono/html'
-import type { Change } from '../../admin/admin-env.ts'
-import type { Markup } from '../code-block.ts'
-import type { Content } from '../elements.ts'
-import { type ConsolePage, type ConsoleVisit, postForm } from './console-visit.ts'
+import type { AuditedChange } from '../../admin/admin-env.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import type { HtmlContent } from '../elements.ts'
+import { type ConsolePage, type ConsolePageContext, renderPostForm } from './console-visit.ts'
 
 /** Something that an operator with write access does. */
-export interface Action {
+export interface ConsoleAction {
   /** The action in the audit log. */
   readonly auditName: string
   /** Shows what `run` would do. */
-  readonly preview?: (visit: ConsoleVisit, form: URLSearchParams) => Promise<ConsolePage>
+  readonly preview?: (visit: ConsolePageContext, form: URLSearchParams) => Promise<ConsolePage>
   /** Sets `change.target` for the audit log, then acts. Returns the result, or the URL of the page that shows it. */
-  readonly run: (visit: ConsoleVisit, form: URLSearchParams, change: Change) => Promise<ConsolePage | string>
+  readonly run: (
+    visit: ConsolePageContext,
+    form: URLSearchParams,
+    change: AuditedChange,
+  ) => Promise<ConsolePage | string>
 }
 
-export interface Confirmation {
+export interface ConfirmationPageOptions {
   readonly title: string
-  readonly effects: readonly Content[]
+  readonly effects: readonly HtmlContent[]
   /** Further controls. */
-  readonly options?: Content
+  readonly options?: HtmlContent
   /** Where the form is sent, with these hidden fields. */
   readonly action: string
   readonly fields: Iterable<readonly [string, string]>
@@ -30,29 +34,29 @@ export interface Confirmation {
 }
 
 /** The page that says what an action would do, and requests confirmation. */
-export function confirmationPage(
-  visit: ConsoleVisit,
-  { title, effects, options, action, fields, button, isDangerous, back }: Confirmation,
+export function renderConfirmationPage(
+  visit: ConsolePageContext,
+  { title, effects, options, action, fields, button, isDangerous, back }: ConfirmationPageOptions,
 ): ConsolePage {
   const content = html`${[...fields].map(([name, value]) => html`<input type="hidden" name="${name}" value="${value}">`)}
 <h1>${title}</h1>${bullets(effects)}${options}
 <p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} <a href="${back}">Cancel</a></p>
 ${button && html`<p><small>This is recorded in the audit log.</small></p>`}`
-  return { title, main: html`<div class="confirm">${postForm(visit, action, content)}</div>` }
+  return { title, main: html`<div class="confirm">${renderPostForm(visit, action, content)}</div>` }
 }
 
 /** The page that says what an action did. */
-export function resultPage(title: string, effects: readonly Content[], back: string): ConsolePage {
+export function renderActionResultPage(title: string, effects: readonly HtmlContent[], back: string): ConsolePage {
   return {
     title,
     main: html`<div class="confirm"><h1>${title}</h1>${bullets(effects)}<p><a class="button" href="${back}">Back to the item</a></p></div>`,
   }
 }
 
-export function checkbox(name: string, label: string, consequence: string): Markup {
+export function renderCheckbox(name: string, label: string, consequence: string): HtmlMarkup {
   return html`<p class="check"><label><input type="checkbox" name="${name}">${label}</label> <small>${consequence}</small></p>`
 }
 
-function bullets(items: readonly Content[]): Markup {
+function bullets(items: readonly HtmlContent[]): HtmlMarkup {
   return html`<ul>${items.filter(Boolean).map((item) => html`<li>${item}</li>`)}</ul>`
 }

@@ -2,85 +2,85 @@ import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { html } from 'hono/html'
 import { MirrorError } from '../../../base/errors.ts'
-import type { AdminEnv } from '../../admin/admin-env.ts'
-import { auditChanges } from '../../admin/audited.ts'
-import type { Operations } from '../../admin/operations.ts'
-import { attributeTo, roleSettingOf } from '../../admin/operators.ts'
-import { limitBodies } from '../../admin/request-limits.ts'
-import { requestInvalid } from '../../admin/request-problems.ts'
-import { accountForRoute, exchangeOf } from '../../http/requests/exchange.ts'
-import { isSame } from '../../http/requests/sessions.ts'
-import { parseNext, redirect } from '../../http/requests/single-sign-on.ts'
-import { type HtmlPage, reportError, sendHtml, sendText } from '../../http/routes/page-routes.ts'
+import type { AdminHonoEnv } from '../../admin/admin-env.ts'
+import { createAuditMiddleware } from '../../admin/audited.ts'
+import type { AdminOperations } from '../../admin/operations.ts'
+import { describeRoleSetting, setRequestOperator } from '../../admin/operators.ts'
+import { limitRequestBodies } from '../../admin/request-limits.ts'
+import { createInvalidRequestError } from '../../admin/request-problems.ts'
+import { getHttpExchange, recordMatchedRoute } from '../../http/requests/exchange.ts'
+import { equalsInConstantTime } from '../../http/requests/sessions.ts'
+import { parseReturnToPath, sendUncachedRedirect } from '../../http/requests/single-sign-on.ts'
+import { type HtmlPage, recordPageError, sendHtml, sendUncachedBody } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
-import { errorNotice, heading } from '../elements.ts'
-import { identitiesPage, policiesPage, tokensPage } from './access-pages.ts'
-import type { Action } from './action.ts'
-import { auditPage } from './audit-page.ts'
-import { callerPage } from './caller-page.ts'
+import { renderErrorNotice, renderPageHeading } from '../elements.ts'
+import { renderIdentitiesPage, renderPoliciesPage, renderTokensPage } from './access-pages.ts'
+import type { ConsoleAction } from './action.ts'
+import { renderAuditPage } from './audit-page.ts'
+import { renderCallerPage } from './caller-page.ts'
 import { ConsoleSignIn, type ConsoleSignInParts } from './console-sign-in.ts'
 import {
   type ConsolePage,
-  type ConsoleVisit,
-  mayChange,
+  type ConsolePageContext,
+  hasWriteRole,
   renderConsolePage,
   renderConsoleSignIn,
 } from './console-visit.ts'
-import { ITEM_ACTIONS } from './item-actions.ts'
-import { itemPage } from './item-page.ts'
-import { itemsPage } from './items-page.ts'
-import { cancelJob, jobPage, jobsPage } from './job-pages.ts'
-import { overviewPage } from './overview-page.ts'
-import { pinSetPage, pinsPage } from './pin-pages.ts'
-import { searchPage } from './search-page.ts'
-import { usageCsv, usagePage } from './usage-page.ts'
-import { dismissWanted, wantedPage } from './wanted-page.ts'
-import { warmAction } from './warm-form.ts'
+import { CONSOLE_ITEM_ACTIONS } from './item-actions.ts'
+import { renderItemPage } from './item-page.ts'
+import { renderItemListPage } from './items-page.ts'
+import { cancelJobAction, renderJobListPage, renderJobPage } from './job-pages.ts'
+import { renderOverviewPage } from './overview-page.ts'
+import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
+import { renderConsoleSearchPage } from './search-page.ts'
+import { buildUsageCsv, renderUsagePage } from './usage-page.ts'
+import { dismissWantedEntryAction, renderWantedListPage } from './wanted-page.ts'
+import { warmCacheAction } from './warm-form.ts'
 
 const MAX_SIGN_IN_BYTES = 8_192
-const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePage>>> = {
-  '': overviewPage,
-  items: itemsPage,
-  item: itemPage,
-  search: searchPage,
-  caller: callerPage,
-  usage: usagePage,
-  wanted: wantedPage,
-  jobs: jobsPage,
-  job: jobPage,
-  pins: pinsPage,
-  'pin-set': pinSetPage,
-  policies: policiesPage,
-  identities: identitiesPage,
-  tokens: tokensPage,
-  audit: auditPage,
+const PAGES: Readonly<Record<string, (visit: ConsolePageContext) => Promise<ConsolePage>>> = {
+  '': renderOverviewPage,
+  items: renderItemListPage,
+  item: renderItemPage,
+  search: renderConsoleSearchPage,
+  caller: renderCallerPage,
+  usage: renderUsagePage,
+  wanted: renderWantedListPage,
+  jobs: renderJobListPage,
+  job: renderJobPage,
+  pins: renderPinSetListPage,
+  'pin-set': renderPinSetPage,
+  policies: renderPoliciesPage,
+  identities: renderIdentitiesPage,
+  tokens: renderTokensPage,
+  audit: renderAuditPage,
 }
-const ACTIONS: Readonly<Record<string, Action>> = {
-  ...ITEM_ACTIONS,
-  warm: warmAction,
-  cancel: cancelJob,
-  dismiss: dismissWanted,
+const ACTIONS: Readonly<Record<string, ConsoleAction>> = {
+  ...CONSOLE_ITEM_ACTIONS,
+  warm: warmCacheAction,
+  cancel: cancelJobAction,
+  dismiss: dismissWantedEntryAction,
 }
 
 export interface ConsoleParts extends ConsoleSignInParts {
-  readonly operations: Operations
+  readonly operations: AdminOperations
   readonly catalog: Catalog
   readonly defaultOrigin: string
   readonly version: string
 }
 
 /** `next` is the page that a visitor without a session wants. */
-type ConsoleEnv = AdminEnv & { Variables: { visit?: ConsoleVisit; next?: string } }
+type ConsoleEnv = AdminHonoEnv & { Variables: { visit?: ConsolePageContext; next?: string } }
 
 /** The operator console below `/console/`. Only signing in works without a session. */
 export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   const signIn = new ConsoleSignIn<ConsoleEnv>(parts)
   const hasSso = () => parts.browserLogin() !== undefined
   const app = new Hono<ConsoleEnv>({ strict: true })
-  for (const path of ['/', '/console']) app.get(path, (context) => redirect(context, 'console/'))
+  for (const path of ['/', '/console']) app.get(path, (context) => sendUncachedRedirect(context, 'console/'))
   // Pages link to each other with relative URLs, which would break after a trailing slash.
   app.all('/console/:page/', (context) =>
-    redirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
+    sendUncachedRedirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
   )
   app.post('/console/sign-in', (context) => signInWithToken(context, signIn))
   app.get('/console/sso', (context) => signIn.beginAtProvider(context))
@@ -90,22 +90,26 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     const url = new URL(context.req.url)
     const session = signIn.find(context)
     if (session === undefined) {
-      exchangeOf(incoming).route = 'refused'
+      getHttpExchange(incoming).route = 'refused'
       // Do not return to a POST target after sign-in, because the form's fields would be lost.
       const returnTo = context.req.method === 'POST' ? '' : url.pathname.slice('/console/'.length) + url.search
       return send(context, { ...renderConsoleSignIn({ next: returnTo, hasSso: hasSso() }), status: 401 })
     }
-    attributeTo(incoming, session.operator)
-    exchangeOf(incoming).fields.operator = session.operator.name
-    const request = { url, signal: context.req.raw.signal, report: (error: unknown) => reportError(incoming, error) }
+    setRequestOperator(incoming, session.operator)
+    getHttpExchange(incoming).fields.operator = session.operator.name
+    const request = {
+      url,
+      signal: context.req.raw.signal,
+      report: (error: unknown) => recordPageError(incoming, error),
+    }
     context.set('visit', { ...parts, ...session, ...request, now: parts.now() })
     return await next()
   })
-  const limit = limitBodies()
+  const limit = limitRequestBodies()
   for (const [name, render] of Object.entries(PAGES))
     app.get(`/console/${name}`, async (context) => show(context, await render(visitOf(context))))
   app.get('/console/usage-csv', async (context) =>
-    sendText(context, await usageCsv(visitOf(context)), {
+    sendUncachedBody(context, await buildUsageCsv(visitOf(context)), {
       'Content-Type': 'text/csv; charset=utf-8; header=present',
       'Content-Disposition': 'attachment; filename="terramirror-usage.csv"',
     }),
@@ -119,9 +123,9 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     throw new MirrorError('ROUTE_NOT_FOUND', 'the console has no such page', { baseUrl: '/console/' })
   })
   app.onError((error, context) => {
-    const problem = reportError(context.env.incoming, error)
+    const problem = recordPageError(context.env.incoming, error)
     const { visit, next = '' } = context.var
-    const main = html`${heading('The request failed')}${errorNotice(problem)}`
+    const main = html`${renderPageHeading('The request failed')}${renderErrorNotice(problem)}`
     const page = visit
       ? renderConsolePage(visit, { title: 'Error', main })
       : renderConsoleSignIn({ next, hasSso: hasSso() }, problem)
@@ -134,14 +138,14 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
 function addAction(
   app: Hono<ConsoleEnv>,
   name: string,
-  action: Action,
-  parts: ConsoleParts & { limit: ReturnType<typeof limitBodies> },
+  action: ConsoleAction,
+  parts: ConsoleParts & { limit: ReturnType<typeof limitRequestBodies> },
 ): void {
   const { preview, run, auditName } = action
-  const requireWriteRole = (context: Context<ConsoleEnv>): ConsoleVisit => {
+  const requireWriteRole = (context: Context<ConsoleEnv>): ConsolePageContext => {
     const visit = visitOf(context)
-    if (mayChange(visit)) return visit
-    const message = `${visit.operator.name} has the role ${visit.operator.role}, and this needs the role write (${roleSettingOf(visit.operator)})`
+    if (hasWriteRole(visit)) return visit
+    const message = `${visit.operator.name} has the role ${visit.operator.role}, and this needs the role write (${describeRoleSetting(visit.operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   if (preview !== undefined) {
@@ -152,23 +156,23 @@ function addAction(
       show(context, await preview(requireWriteRole(context), await readForm(context))),
     )
   }
-  const audited = auditChanges({ ...parts, findAction: () => auditName })
+  const audited = createAuditMiddleware({ ...parts, findAction: () => auditName })
   app.post(`/console/${name}`, parts.limit, audited, async (context) => {
     const change = { target: '', isChange: true }
     context.set('change', change)
     const result = await run(requireWriteRole(context), await readForm(context), change)
-    return typeof result === 'string' ? redirect(context, result) : show(context, result)
+    return typeof result === 'string' ? sendUncachedRedirect(context, result) : show(context, result)
   })
 }
 
 async function signInWithToken(context: Context<ConsoleEnv>, signIn: ConsoleSignIn<ConsoleEnv>): Promise<Response> {
   const { incoming } = context.env
-  accountForRoute(context)
+  recordMatchedRoute(context)
   assertSameOrigin(incoming)
   if (!(Number(incoming.headers['content-length']) <= MAX_SIGN_IN_BYTES))
-    throw requestInvalid(['body: too large for a token'])
+    throw createInvalidRequestError(['body: too large for a token'])
   const form = new URLSearchParams(await context.req.text())
-  const next = parseNext(form.get('next'))
+  const next = parseReturnToPath(form.get('next'))
   context.set('next', next)
   return signIn.withToken(context, form.get('token')?.trim() ?? '', next)
 }
@@ -177,8 +181,8 @@ async function signInWithToken(context: Context<ConsoleEnv>, signIn: ConsoleSign
 async function readForm(context: Context<ConsoleEnv>): Promise<URLSearchParams> {
   assertSameOrigin(context.env.incoming)
   const form = new URLSearchParams(await context.req.text())
-  if (isSame(form.get('csrf') ?? '', visitOf(context).csrfToken)) return form
-  throw requestInvalid(['the form belongs to another session; reload the page and try again'])
+  if (equalsInConstantTime(form.get('csrf') ?? '', visitOf(context).csrfToken)) return form
+  throw createInvalidRequestError(['the form belongs to another session; reload the page and try again'])
 }
 
 function assertSameOrigin({ headers }: IncomingMessage): void {
@@ -186,11 +190,11 @@ function assertSameOrigin({ headers }: IncomingMessage): void {
   const site = headers['sec-fetch-site']
   const origin = URL.parse(headers.origin ?? '')
   if (origin !== null && (site === undefined ? origin.host === headers.host : site === 'same-origin')) return
-  throw requestInvalid(['Origin: the form was not sent from this console'])
+  throw createInvalidRequestError(['Origin: the form was not sent from this console'])
 }
 
-function visitOf(context: Context<ConsoleEnv>): ConsoleVisit {
-  accountForRoute(context)
+function visitOf(context: Context<ConsoleEnv>): ConsolePageContext {
+  recordMatchedRoute(context)
   const { visit } = context.var
   if (visit === undefined) throw new Error('this request has no session')
   return visit

@@ -4,41 +4,52 @@ import type { TLSSocket } from 'node:tls'
 import type { Context } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
-import { nameOf } from '../../../base/token-holder.ts'
+import { getTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/gate.ts'
 import type { AuditLog } from '../../admin/audit-log.ts'
-import { clientOf } from '../../admin/audited.ts'
-import { type Operator, type Operators, operatorFor, type TokenOperator } from '../../admin/operators.ts'
-import { requestInvalid } from '../../admin/request-problems.ts'
-import { baseUrlOf } from '../../http/requests/base-url.ts'
-import { accountForRoute, type HttpEnv } from '../../http/requests/exchange.ts'
-import { SESSION_MS, Sessions } from '../../http/requests/sessions.ts'
-import { beginSignIn, finishSignIn, isPending, redirect, setCookie } from '../../http/requests/single-sign-on.ts'
-import type { AdminObserver } from '../../metrics/admin-metrics.ts'
+import { getAuditClientAddress } from '../../admin/audited.ts'
+import {
+  type AdminOperator,
+  identityToOperator,
+  type OperatorAuthenticator,
+  type StaticTokenOperator,
+} from '../../admin/operators.ts'
+import { createInvalidRequestError } from '../../admin/request-problems.ts'
+import { getMirrorBaseUrl } from '../../http/requests/base-url.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../../http/requests/exchange.ts'
+import { SESSION_LIFETIME_MS, SessionCookieSigner } from '../../http/requests/sessions.ts'
+import {
+  beginSignIn,
+  finishSignIn,
+  hasPendingSignIn,
+  sendUncachedRedirect,
+  setHttpOnlyCookie,
+} from '../../http/requests/single-sign-on.ts'
+import type { AdminApiObserver } from '../../metrics/admin-metrics.ts'
 import type { ConsoleSession } from './console-visit.ts'
 
 const COOKIE = 'terramirror-console'
 
 export interface ConsoleSignInParts {
-  readonly operators: Operators
+  readonly operators: OperatorAuthenticator
   /** Undefined without `auth.login.browser`. */
   readonly browserLogin: () => BrowserLogin | undefined
   /** For sessions; the same for all replicas of a fleet. Undefined for a single mirror, whose sessions end with it. */
   readonly sessionKeys: readonly string[] | undefined
   readonly audit: AuditLog
-  readonly observer: AdminObserver
+  readonly observer: AdminApiObserver
   readonly now: () => number
 }
 
 /** Starts, finds and ends the sessions of operators, who sign in with an admin token or at the OIDC provider. */
-export class ConsoleSignIn<Env extends HttpEnv> {
+export class ConsoleSignIn<Env extends HonoNodeEnv> {
   readonly #parts: ConsoleSignInParts
-  readonly #sessions: Sessions
+  readonly #sessions: SessionCookieSigner
 
   constructor(parts: ConsoleSignInParts) {
     const keys = parts.sessionKeys ?? [randomBytes(32)]
     this.#parts = parts
-    this.#sessions = new Sessions({ keys: () => keys, now: parts.now })
+    this.#sessions = new SessionCookieSigner({ keys: () => keys, now: parts.now })
   }
 
   /** The role is that of the current configuration. */
@@ -48,7 +59,7 @@ export class ConsoleSignIn<Env extends HttpEnv> {
     const session = this.#sessions.find(getCookie(context, COOKIE) ?? '', owners)
     if (session === undefined) return undefined
     const { owner, holder, csrfToken } = session
-    const operator = 'identity' in owner ? holder && operatorFor({ identity: owner.identity, holder }) : owner
+    const operator = 'identity' in owner ? holder && identityToOperator({ identity: owner.identity, holder }) : owner
     return operator && mayUseConsole(operator) ? { operator, csrfToken } : undefined
   }
 
@@ -56,11 +67,11 @@ export class ConsoleSignIn<Env extends HttpEnv> {
   withToken(context: Context<Env>, token: string, next: string): Response {
     const { operators, audit, observer } = this.#parts
     const { incoming } = context.env as Env['Bindings']
-    const { id: requestId, fields } = accountForRoute(context)
+    const { id: requestId, fields } = recordMatchedRoute(context)
     const operator = operators.identify(token)
     if ('refusal' in operator) {
       observer.tokenRejected(operator.refusal)
-      void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
+      void audit.recordUnauthorized({ client: getAuditClientAddress(incoming), requestId })
       const message =
         operator.refusal === 'expired'
           ? 'this token has expired; ask for a new one'
@@ -69,42 +80,50 @@ export class ConsoleSignIn<Env extends HttpEnv> {
     }
     fields.operator = operator.name
     if (!mayUseConsole(operator)) throw roleInsufficient(`${operator.name} has the role ${operator.role}`)
-    setCookie(context, COOKIE, this.#sessions.start(asOwner(operator)), {
-      lifetimeMs: SESSION_MS,
+    setHttpOnlyCookie(context, COOKIE, this.#sessions.start(asOwner(operator)), {
+      lifetimeMs: SESSION_LIFETIME_MS,
       isSecure: usesHttps(incoming),
     })
-    return redirect(context, `./${next}`)
+    return sendUncachedRedirect(context, `./${next}`)
   }
 
   /** @throws the same errors as `beginSignIn` */
   beginAtProvider(context: Context<Env>): Promise<Response> {
-    accountForRoute(context)
+    recordMatchedRoute(context)
     return beginSignIn(context, this.#login(), getConsoleUrl(context))
   }
 
   /** @throws MirrorError `ROLE_INSUFFICIENT`, or the same errors as `finishSignIn` */
   async finishAtProvider(context: Context<Env>): Promise<Response> {
-    if (this.find(context) && !isPending(context)) return redirect(context, './')
+    if (this.find(context) && !hasPendingSignIn(context)) return sendUncachedRedirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, this.#login())
-    const operator = operatorFor({ identity: account.identity, holder })
+    const operator = identityToOperator({ identity: account.identity, holder })
     if (operator === undefined || !mayUseConsole(operator)) {
       const role = operator ? `the role ${operator.role}` : 'no admin role'
-      throw roleInsufficient(`the account ${nameOf(holder)} matches the identity ${account.name}, which has ${role}`)
+      throw roleInsufficient(
+        `the account ${getTokenHolderName(holder)} matches the identity ${account.name}, which has ${role}`,
+      )
     }
-    setCookie(context, COOKIE, this.#sessions.start(account, holder), { lifetimeMs: SESSION_MS, isSecure })
-    return redirect(context, `./${next}`)
+    setHttpOnlyCookie(context, COOKIE, this.#sessions.start(account, holder), {
+      lifetimeMs: SESSION_LIFETIME_MS,
+      isSecure,
+    })
+    return sendUncachedRedirect(context, `./${next}`)
   }
 
   end(context: Context<Env>): Response {
     this.#sessions.end(getCookie(context, COOKIE) ?? '')
-    setCookie(context, COOKIE, '', { lifetimeMs: 0, isSecure: usesHttps((context.env as Env['Bindings']).incoming) })
-    return redirect(context, './')
+    setHttpOnlyCookie(context, COOKIE, '', {
+      lifetimeMs: 0,
+      isSecure: usesHttps((context.env as Env['Bindings']).incoming),
+    })
+    return sendUncachedRedirect(context, './')
   }
 
   #login(): BrowserLogin {
     const login = this.#parts.browserLogin()
     if (login !== undefined) return login
-    throw requestInvalid(['single sign-on needs auth.login.browser, and a mirror that is not sealed'])
+    throw createInvalidRequestError(['single sign-on needs auth.login.browser, and a mirror that is not sealed'])
   }
 }
 
@@ -112,17 +131,17 @@ export class ConsoleSignIn<Env extends HttpEnv> {
  * The console's base URL as the browser sees it. Only the referring page reveals the host, scheme and prefix of a
  * reverse proxy or forwarded port. A forged URL is harmless, because the provider accepts only registered URIs.
  */
-function getConsoleUrl<Env extends HttpEnv>(context: Context<Env>): URL {
+function getConsoleUrl<Env extends HonoNodeEnv>(context: Context<Env>): URL {
   const { headers } = (context.env as Env['Bindings']).incoming
   const page = headers['sec-fetch-site'] === 'same-origin' ? URL.parse('./', headers.referer) : null
-  return page?.pathname.endsWith('/console/') ? page : new URL('console/', baseUrlOf(context, undefined))
+  return page?.pathname.endsWith('/console/') ? page : new URL('console/', getMirrorBaseUrl(context, undefined))
 }
 
-function asOwner(operator: TokenOperator): TokenOperator & { fingerprint: string } {
+function asOwner(operator: StaticTokenOperator): StaticTokenOperator & { fingerprint: string } {
   return { ...operator, fingerprint: operator.sha256 }
 }
 
-function mayUseConsole({ role }: Operator): boolean {
+function mayUseConsole({ role }: AdminOperator): boolean {
   return role === 'read' || role === 'write'
 }
 

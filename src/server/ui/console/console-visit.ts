@@ -1,28 +1,28 @@
 import { html } from 'hono/html'
 import type { AuditLog } from '../../admin/audit-log.ts'
-import type { Operations } from '../../admin/operations.ts'
-import type { Operator, Operators } from '../../admin/operators.ts'
-import type { BrowseVisit, HtmlPage } from '../../http/routes/page-routes.ts'
+import type { AdminOperations } from '../../admin/operations.ts'
+import type { AdminOperator, OperatorAuthenticator } from '../../admin/operators.ts'
+import type { BrowsePageRequest, HtmlPage } from '../../http/routes/page-routes.ts'
 import type { ActivityRecord } from '../../operations/activity/activity-record.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
-import type { Markup } from '../code-block.ts'
-import { CONTENT_STYLE } from '../content-style.ts'
-import { breakable, type Content, errorNotice } from '../elements.ts'
-import { brand, navigation, renderFrame } from '../frame.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { CONTENT_PAGE_CSS } from '../content-style.ts'
+import { type HtmlContent, renderBreakableName, renderErrorNotice } from '../elements.ts'
+import { renderBrandLink, renderMainNavigation, renderPageLayout } from '../frame.ts'
 
 /** An operator who is signed in to the console. */
 export interface ConsoleSession {
-  readonly operator: Operator
+  readonly operator: AdminOperator
   /** Every form that changes something must send it. */
   readonly csrfToken: string
 }
 
 /** Everything that a page of the console depends on. All pages are in one directory, so their links are plain names. */
-export interface ConsoleVisit extends Pick<BrowseVisit, 'url' | 'report'>, ConsoleSession {
-  readonly operations: Operations
+export interface ConsolePageContext extends Pick<BrowsePageRequest, 'url' | 'report'>, ConsoleSession {
+  readonly operations: AdminOperations
   readonly catalog: Catalog
   readonly audit: AuditLog
-  readonly operators: Pick<Operators, 'describe'>
+  readonly operators: Pick<OperatorAuthenticator, 'describe'>
   /** The host that a name without one means. */
   readonly defaultOrigin: string
   readonly version: string
@@ -35,7 +35,7 @@ export interface ConsolePage {
   readonly title: string
   /** The link of the navigation to mark. */
   readonly tab?: keyof typeof TABS
-  readonly main: Markup
+  readonly main: HtmlMarkup
 }
 
 const TABS = {
@@ -50,19 +50,19 @@ const TABS = {
 }
 const MAX_NAMED_CALLERS = 3
 const NO_HISTORY: ActivityRecord = { hours: [], rejections: [], fetches: [], lists: [], coverage: {} }
-const STYLE = `${CONTENT_STYLE}:root{--width:80rem}
+const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
 @supports selector(:has(*)){body:has(#range-day:checked) [data-range=month],body:has(#range-month:checked) [data-range=day]{display:none}}`
 
-export function renderConsolePage(visit: ConsoleVisit, { title, tab, main }: ConsolePage): HtmlPage {
+export function renderConsolePage(visit: ConsolePageContext, { title, tab, main }: ConsolePage): HtmlPage {
   const { operator, operations, version } = visit
   const replica = operations.replica && html` This is the replica <strong>${operations.replica}</strong>.`
-  return renderFrame({
+  return renderPageLayout({
     title: `${title} · Terramirror console`,
-    header: html`${brand('./', 'console')}${navigation(TABS, tab)}
+    header: html`${renderBrandLink('./', 'console')}${renderMainNavigation(TABS, tab)}
 <form class="search end" role="search" aria-label="Search the console" action="search"><input type="search" name="q" required aria-label="Request ID, project, caller or item" placeholder="Request ID, project or item"><button>Find</button></form>`,
     main,
-    footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${mayChange(visit) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
-${postForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
+    footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(visit) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
+${renderPostForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
     style: STYLE,
     script: LIVE_SCRIPT,
     allows: ['forms', 'fetch'],
@@ -72,80 +72,85 @@ ${postForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
 /** `next` is the page to open afterwards. */
 export function renderConsoleSignIn(
   { next, hasSso }: { next: string; hasSso: boolean },
-  problem?: Parameters<typeof errorNotice>[0],
+  problem?: Parameters<typeof renderErrorNotice>[0],
 ): HtmlPage {
   const main = html`<form class="confirm" method="post" action="sign-in">
 <h1>Sign in to the console</h1>
-${problem && errorNotice(problem)}
-${hasSso && html`<p><a class="button primary" href="${consoleLink('sso', { next })}">Sign in with your company account</a></p>`}
+${problem && renderErrorNotice(problem)}
+${hasSso && html`<p><a class="button primary" href="${buildConsoleUrl('sso', { next })}">Sign in with your company account</a></p>`}
 <input type="hidden" name="next" value="${next}"><input type="text" value="operator" autocomplete="username" hidden>
 <p class="field"><label for="token">Admin token</label><input type="password" id="token" name="token" required autocomplete="current-password"></p>
 <p><button${!hasSso && html` class="primary"`}>Sign in${hasSso && ' with the token'}</button></p>
 <p class="note">Use a token from <code>admin.tokens</code> or <code>admin.token</code>. If none is configured, the token is in the file <code>admin-token</code> in the mirror’s state directory.</p>
 </form>`
-  return renderFrame({
+  return renderPageLayout({
     title: 'Sign in · Terramirror console',
-    header: brand('./', 'console'),
+    header: renderBrandLink('./', 'console'),
     main,
     allows: ['forms'],
   })
 }
 
-export function mayChange({ operator }: Pick<ConsoleSession, 'operator'>): boolean {
+export function hasWriteRole({ operator }: Pick<ConsoleSession, 'operator'>): boolean {
   return operator.role === 'write'
 }
 
 /** A form with the CSRF token. */
-export function postForm({ csrfToken }: ConsoleSession, action: string, content: Content): Markup {
+export function renderPostForm({ csrfToken }: ConsoleSession, action: string, content: HtmlContent): HtmlMarkup {
   return html`<form method="post" action="${action}"><input type="hidden" name="csrf" value="${csrfToken}">${content}</form>`
 }
 
 /** The URL of a page with these query parameters. */
-export function consoleLink(page: string, query: Readonly<Record<string, string>>): string {
+export function buildConsoleUrl(page: string, query: Readonly<Record<string, string>>): string {
   return `${page}?${new URLSearchParams(query)}`
 }
 
 /** The name of an item without the default origin. */
-export function shortName({ defaultOrigin }: ConsoleVisit, name: string): string {
+export function stripDefaultOrigin({ defaultOrigin }: ConsolePageContext, name: string): string {
   return name.startsWith(`${defaultOrigin}/`) ? name.slice(defaultOrigin.length + 1) : name
 }
 
 /** A link to the page of an address or version. Other text, such as a step of a job, stays text. */
-export function itemLink(visit: ConsoleVisit, name: string): Content {
+export function renderItemLink(visit: ConsolePageContext, name: string): HtmlContent {
   if (!/^\S+\/\S+\//.test(name)) return name
-  return html`<a href="${consoleLink('item', { q: name.split(' ', 2).join(' ') })}">${breakable(shortName(visit, name))}</a>`
+  return html`<a href="${buildConsoleUrl('item', { q: name.split(' ', 2).join(' ') })}">${renderBreakableName(stripDefaultOrigin(visit, name))}</a>`
 }
 
 /** A link to the page of a project, person, token, identity or IP address. */
-export function callerLink(name: string): Markup {
-  return html`<a href="${consoleLink('caller', { name })}">${breakable(name)}</a>`
+export function renderCallerLink(name: string): HtmlMarkup {
+  return html`<a href="${buildConsoleUrl('caller', { name })}">${renderBreakableName(name)}</a>`
 }
 
 /** Links to the first few of some callers, and counts the others. */
-export function callerLinks(callers: readonly string[]): Markup {
+export function renderCallerLinks(callers: readonly string[]): HtmlMarkup {
   const more = callers.length - MAX_NAMED_CALLERS
-  const links = callers.slice(0, MAX_NAMED_CALLERS).map((name, index) => html`${index > 0 && ', '}${callerLink(name)}`)
+  const links = callers
+    .slice(0, MAX_NAMED_CALLERS)
+    .map((name, index) => html`${index > 0 && ', '}${renderCallerLink(name)}`)
   return html`${links}${more > 0 && ` and ${more} more`}`
 }
 
 /** Renders part of a page, or an error notice in its place, so that the rest of the page still shows. */
-export async function orNotice({ report }: ConsoleVisit, render: () => Promise<Content>): Promise<Content> {
+export async function renderOrErrorNotice(
+  { report }: ConsolePageContext,
+  render: () => Promise<HtmlContent>,
+): Promise<HtmlContent> {
   try {
     return await render()
   } catch (error) {
-    return errorNotice(report(error))
+    return renderErrorNotice(report(error))
   }
 }
 
 /** The history, or an empty one with a notice, so that items can be explained while the bucket is down. */
-export async function readHistory({
+export async function readActivityHistory({
   operations,
   report,
-}: ConsoleVisit): Promise<{ history: ActivityRecord; failure?: Markup }> {
+}: ConsolePageContext): Promise<{ history: ActivityRecord; failure?: HtmlMarkup }> {
   try {
     return { history: await operations.activity.read() }
   } catch (error) {
-    return { history: NO_HISTORY, failure: errorNotice(report(error)) }
+    return { history: NO_HISTORY, failure: renderErrorNotice(report(error)) }
   }
 }
 

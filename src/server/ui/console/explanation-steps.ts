@@ -1,10 +1,10 @@
 import { html } from 'hono/html'
-import type { Fixed } from '../../../admin-api/common.ts'
-import type { Fact } from '../../../admin-api/explain.ts'
-import { REFUSALS } from '../../../base/errors.ts'
-import type { Markup } from '../code-block.ts'
-import { icon } from './icon.ts'
-import { message } from './message.ts'
+import type { DeepReadonly } from '../../../admin-api/common.ts'
+import type { ExplainFinding } from '../../../admin-api/explain.ts'
+import { VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { renderStatusIcon } from './icon.ts'
+import { renderLogMessage } from './message.ts'
 
 const VERIFICATION_QUESTION = 'Was it verified?'
 const ORIGIN_QUESTION = 'What does its origin say now?'
@@ -28,7 +28,7 @@ const SEVERITY = {
 
 type Severity = (typeof SEVERITY)[keyof typeof SEVERITY]
 
-export function severityOf(facts: readonly Fixed<Fact>[]): Severity {
+export function getHighestSeverity(facts: readonly DeepReadonly<ExplainFinding>[]): Severity {
   const levels = facts.map(({ about, verdict, code, isPartial }) => {
     if (isPartial) return 'ok'
     // An old version list is normal. If its origin fails, another fact says so.
@@ -41,20 +41,20 @@ export function severityOf(facts: readonly Fixed<Fact>[]): Severity {
 }
 
 /** True for a bad signature, checksum or archive. False for a republished version, whose first copy is served. */
-export function failedVerification({ code }: { readonly code?: string | undefined }): boolean {
-  return code !== 'RELEASE_CHANGED' && REFUSALS.some((each) => each === code)
+export function isVerificationFailure({ code }: { readonly code?: string | undefined }): boolean {
+  return code !== 'RELEASE_CHANGED' && VERIFICATION_ERROR_CODES.some((each) => each === code)
 }
 
-function questionOf(fact: Fixed<Fact>, hasRelease: boolean): string {
+function questionOf(fact: DeepReadonly<ExplainFinding>, hasRelease: boolean): string {
   const { about, part, verdict } = fact
   if (verdict === 'changed') return ORIGIN_QUESTION
   // With a verified release, the failure is about what the origin offers now.
-  if (failedVerification(fact) && !hasRelease) return VERIFICATION_QUESTION
+  if (isVerificationFailure(fact) && !hasRelease) return VERIFICATION_QUESTION
   return Object.entries(QUESTIONS).find(([, topics]) => topics.includes(part?.kind ?? about))?.[0] ?? ORIGIN_QUESTION
 }
 
 /** The facts of an explanation, under the questions that they answer. */
-export function steps(findings: readonly Fixed<Fact>[]): Markup {
+export function renderExplanationSteps(findings: readonly DeepReadonly<ExplainFinding>[]): HtmlMarkup {
   const hasRelease = findings.some(({ about, verdict }) => about === 'release' && verdict === 'ok')
   const byQuestion = Map.groupBy(findings, (fact) => questionOf(fact, hasRelease))
   return html`<ol class="steps">${Object.keys(QUESTIONS).map((question) => {
@@ -65,8 +65,8 @@ export function steps(findings: readonly Fixed<Fact>[]): Markup {
       const parts = group.flatMap(({ part }) => part?.name ?? [])
       const signer = group[0]?.authentication
       const details = [parts.join(', '), group[0]?.code].filter(Boolean)
-      return html`<p>${message(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
+      return html`<p>${renderLogMessage(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
     })
-    return html`<li class="${severityOf(facts)}">${icon(severityOf(facts))}<div><h3>${question}</h3>${lines}</div></li>`
+    return html`<li class="${getHighestSeverity(facts)}">${renderStatusIcon(getHighestSeverity(facts))}<div><h3>${question}</h3>${lines}</div></li>`
   })}</ol>`
 }

@@ -1,29 +1,39 @@
 import { html } from 'hono/html'
-import { PinName, type PinSet } from '../../../admin-api/changes.ts'
-import type { Fixed } from '../../../admin-api/common.ts'
-import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { type PinSet, PinSetName } from '../../../admin-api/changes.ts'
+import type { DeepReadonly } from '../../../admin-api/common.ts'
+import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { requestInvalid } from '../../admin/request-problems.ts'
-import { formatAge, formatCount } from '../format.ts'
-import { formatSize } from '../state-line.ts'
-import { type Action, type Confirmation, checkbox, confirmationPage, resultPage } from './action.ts'
-import { type ConsolePage, type ConsoleVisit, consoleLink, shortName } from './console-visit.ts'
-import { readSubject, type Subject } from './subject.ts'
+import { createInvalidRequestError } from '../../admin/request-problems.ts'
+import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
+import { formatSizeForPage } from '../state-line.ts'
+import {
+  type ConfirmationPageOptions,
+  type ConsoleAction,
+  renderActionResultPage,
+  renderCheckbox,
+  renderConfirmationPage,
+} from './action.ts'
+import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, stripDefaultOrigin } from './console-visit.ts'
+import { type ConsoleItem, readConsoleItemFromForm } from './subject.ts'
 
 const MAX_PIN_SETS = 500
 
 interface ItemAction {
   readonly describe: (
-    visit: ConsoleVisit,
-    subject: Subject,
-  ) => Promise<Pick<Confirmation, 'effects' | 'options' | 'button' | 'isDangerous'>>
-  readonly run: (visit: ConsoleVisit, subject: Subject, form: URLSearchParams) => Promise<ConsolePage | string>
+    visit: ConsolePageContext,
+    subject: ConsoleItem,
+  ) => Promise<Pick<ConfirmationPageOptions, 'effects' | 'options' | 'button' | 'isDangerous'>>
+  readonly run: (
+    visit: ConsolePageContext,
+    subject: ConsoleItem,
+    form: URLSearchParams,
+  ) => Promise<ConsolePage | string>
 }
 
 const verify: ItemAction = {
   describe: async ({ operations }, { cached }) => ({
     effects: [
-      `Reads ${formatArchiveCount(cached.items.length)} (${formatSize(cached.size)}) again, and compares each with its checksum.`,
+      `Reads ${formatArchiveCount(cached.items.length)} (${formatSizeForPage(cached.size)}) again, and compares each with its checksum.`,
       'Fetches damaged files again.',
       operations.replica !== undefined && 'Checks only the copies at the replica that runs the job.',
     ],
@@ -32,7 +42,7 @@ const verify: ItemAction = {
   async run({ operations }, { name, kind, version }) {
     // The space keeps `aws` from matching `awscc`, and 1.0.1 from matching 1.0.10.
     const prefix = kind === 'module' && version !== undefined ? name : `${name} `
-    return consoleLink('job', { id: (await operations.verify.start({ prefix, repair: true })).id })
+    return buildConsoleUrl('job', { id: (await operations.verify.start({ prefix, repair: true })).id })
   },
 }
 
@@ -47,7 +57,7 @@ const refresh: ItemAction = {
       options:
         !isWhole &&
         cached.items.length > 0 &&
-        checkbox(
+        renderCheckbox(
           'accept',
           'Replace the cached files if the origin has different files',
           'Clients whose lock files have the original checksums will then fail.',
@@ -69,14 +79,18 @@ const refresh: ItemAction = {
       added.length > 0 && `New: ${added.join(', ')}.`,
       ...changes.map(({ filename }) => `Changed: ${filename}`),
     ]
-    return resultPage(`Refreshed ${shortName(visit, name)}`, effects, consoleLink('item', { q: name }))
+    return renderActionResultPage(
+      `Refreshed ${stripDefaultOrigin(visit, name)}`,
+      effects,
+      buildConsoleUrl('item', { q: name }),
+    )
   },
 }
 
 const pin: ItemAction = {
   describe: async (_, { cached, version, kind }) => ({
     effects: [
-      `Protects ${formatArchiveCount(cached.items.length)} (${formatSize(cached.size)}) from eviction and purge.`,
+      `Protects ${formatArchiveCount(cached.items.length)} (${formatSizeForPage(cached.size)}) from eviction and purge.`,
       kind !== 'repository' && version === undefined && 'Also protects versions that are cached later.',
     ],
     options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
@@ -84,14 +98,14 @@ const pin: ItemAction = {
   }),
   async run(visit, { name }, form) {
     const { pins } = visit.operations
-    const set = PinName.safeParse(form.get('set')).data
+    const set = PinSetName.safeParse(form.get('set')).data
     if (set === undefined)
-      throw requestInvalid(['set: expected lowercase letters, digits, dots, dashes and underscores'])
+      throw createInvalidRequestError(['set: expected lowercase letters, digits, dots, dashes and underscores'])
     await pins.edit(set, (items) => [...items, name])
-    return resultPage(
-      `Pinned ${shortName(visit, name)}`,
+    return renderActionResultPage(
+      `Pinned ${stripDefaultOrigin(visit, name)}`,
       [`It is in the set “${set}”.`],
-      consoleLink('item', { q: name }),
+      buildConsoleUrl('item', { q: name }),
     )
   },
 }
@@ -119,10 +133,10 @@ const unpin: ItemAction = {
       if (set.items.length === 1) await pins.delete(set.name)
       else await pins.edit(set.name, (items) => items.filter((item) => item !== name))
     }
-    return resultPage(
-      `Unpinned ${shortName(visit, name)}`,
-      [`It was removed from ${formatCount(sets.length, 'set')}.`],
-      consoleLink('item', { q: name }),
+    return renderActionResultPage(
+      `Unpinned ${stripDefaultOrigin(visit, name)}`,
+      [`It was removed from ${formatCountWithNoun(sets.length, 'set')}.`],
+      buildConsoleUrl('item', { q: name }),
     )
   },
 }
@@ -136,15 +150,15 @@ const purge: ItemAction = {
     const pinned = cached.items.length - items.length
     return {
       effects: [
-        `Deletes ${formatArchiveCount(items.length)} (${formatSize(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
-        pinned > 0 && `Keeps ${formatCount(pinned, 'pinned archive')}.`,
+        `Deletes ${formatArchiveCount(items.length)} (${formatSizeForPage(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
+        pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`,
         hits > 0 &&
-          `Clients downloaded them ${formatCount(hits, 'time')}, last ${formatAge(lastUsedAt, now).toLowerCase()}.`,
+          `Clients downloaded them ${formatCountWithNoun(hits, 'time')}, last ${formatRelativeTime(lastUsedAt, now).toLowerCase()}.`,
         catalog.isSealed(cached)
           ? 'This mirror is sealed, so clients cannot get them until you import them again.'
           : 'The next client waits until they are fetched again.',
       ],
-      options: checkbox(
+      options: renderCheckbox(
         'forget',
         'Forget the checksums too',
         'The mirror then accepts whatever files the origin has next time.',
@@ -158,26 +172,30 @@ const purge: ItemAction = {
     const options = { forget: form.has('forget') }
     const { removed, pinned, bytes } = await (kind === 'repository'
       ? repositories.purge(parseRepositoryName(address), options)
-      : purge.purge({ ...parseFullAddress(address), version }, options))
+      : purge.purge({ ...parseFullItemAddress(address), version }, options))
     const effects = [
-      `Deleted ${formatArchiveCount(removed.length)} and freed ${formatSize(bytes)}.`,
-      pinned.length > 0 && `Kept ${formatCount(pinned.length, 'pinned archive')}.`,
+      `Deleted ${formatArchiveCount(removed.length)} and freed ${formatSizeForPage(bytes)}.`,
+      pinned.length > 0 && `Kept ${formatCountWithNoun(pinned.length, 'pinned archive')}.`,
     ]
-    return resultPage(`Purged ${shortName(visit, name)}`, effects, consoleLink('item', { q: name }))
+    return renderActionResultPage(
+      `Purged ${stripDefaultOrigin(visit, name)}`,
+      effects,
+      buildConsoleUrl('item', { q: name }),
+    )
   },
 }
 
 /** What operators can do with an item, by the path of each action. */
-export const ITEM_ACTIONS = Object.fromEntries(
-  Object.entries({ verify, refresh, pin, unpin, purge }).map(([action, { describe, run }]): [string, Action] => [
+export const CONSOLE_ITEM_ACTIONS = Object.fromEntries(
+  Object.entries({ verify, refresh, pin, unpin, purge }).map(([action, { describe, run }]): [string, ConsoleAction] => [
     action,
     {
       auditName: action,
       async preview(visit, form) {
-        const subject = await readSubject(visit, form)
-        const title = `${action[0]?.toUpperCase()}${action.slice(1)} ${shortName(visit, subject.name)}?`
-        const back = consoleLink('item', { q: subject.name })
-        return confirmationPage(visit, {
+        const subject = await readConsoleItemFromForm(visit, form)
+        const title = `${action[0]?.toUpperCase()}${action.slice(1)} ${stripDefaultOrigin(visit, subject.name)}?`
+        const back = buildConsoleUrl('item', { q: subject.name })
+        return renderConfirmationPage(visit, {
           ...(await describe(visit, subject)),
           title,
           action,
@@ -186,7 +204,7 @@ export const ITEM_ACTIONS = Object.fromEntries(
         })
       },
       async run(visit, form, change) {
-        const subject = await readSubject(visit, form)
+        const subject = await readConsoleItemFromForm(visit, form)
         change.target = subject.name
         return await run(visit, subject, form)
       },
@@ -194,10 +212,13 @@ export const ITEM_ACTIONS = Object.fromEntries(
   ]),
 )
 
-async function findPinSetsContaining({ operations }: ConsoleVisit, name: string): Promise<Fixed<PinSet>[]> {
+async function findPinSetsContaining(
+  { operations }: ConsolePageContext,
+  name: string,
+): Promise<DeepReadonly<PinSet>[]> {
   return (await operations.pins.list({ limit: MAX_PIN_SETS })).items.filter(({ items }) => items.includes(name))
 }
 
 function formatArchiveCount(count: number): string {
-  return formatCount(count, 'archive')
+  return formatCountWithNoun(count, 'archive')
 }

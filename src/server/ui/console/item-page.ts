@@ -1,66 +1,78 @@
 import { html } from 'hono/html'
-import type { Fixed } from '../../../admin-api/common.ts'
-import type { Explanation } from '../../../admin-api/explain.ts'
+import type { DeepReadonly } from '../../../admin-api/common.ts'
+import type { ExplainResult } from '../../../admin-api/explain.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
-import { newestFirst } from '../../operations/activity/activity-log.ts'
+import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
 import type { ActivityRecord } from '../../operations/activity/activity-record.ts'
-import { selectFetches } from '../../operations/activity/fetch-query.ts'
-import { type CatalogItem, platformOf, versionOf } from '../../operations/catalog/cached-address.ts'
-import type { Markup } from '../code-block.ts'
-import { badge, breakable, type Content, pageOf, pager, section, table } from '../elements.ts'
-import { formatAge, formatCount } from '../format.ts'
-import { formatSize } from '../state-line.ts'
+import { queryFetchHistory } from '../../operations/activity/fetch-query.ts'
 import {
+  type CatalogItem,
+  getCatalogItemPlatform,
+  getCatalogItemVersion,
+} from '../../operations/catalog/cached-address.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import {
+  type HtmlContent,
+  paginateRows,
+  renderBreakableName,
+  renderHtmlTable,
+  renderPager,
+  renderSection,
+  renderStatusBadge,
+} from '../elements.ts'
+import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
+import { formatSizeForPage } from '../state-line.ts'
+import {
+  buildConsoleUrl,
   type ConsolePage,
-  type ConsoleVisit,
-  consoleLink,
-  mayChange,
-  orNotice,
-  readHistory,
-  shortName,
+  type ConsolePageContext,
+  hasWriteRole,
+  readActivityHistory,
+  renderOrErrorNotice,
+  stripDefaultOrigin,
 } from './console-visit.ts'
-import { failedVerification, severityOf, steps } from './explanation-steps.ts'
-import { message } from './message.ts'
-import { policyLines } from './policy-lines.ts'
-import { rejectionTable } from './rejections.ts'
-import { readSubject, type Subject } from './subject.ts'
-import { caveats, fetchTable, NOT_RECORDED } from './usage-page.ts'
+import { getHighestSeverity, isVerificationFailure, renderExplanationSteps } from './explanation-steps.ts'
+import { renderLogMessage } from './message.ts'
+import { renderPolicyEditSection } from './policy-lines.ts'
+import { renderRejectedRequestsTable } from './rejections.ts'
+import { type ConsoleItem, readConsoleItemFromForm } from './subject.ts'
+import { CALLERS_NOT_RECORDED_NOTICE, renderFetchHistoryTable, renderUsageCaveats } from './usage-page.ts'
 
 const MAX_CALLERS = 20
 
 /** Shows whether and why clients can use an item, who requested it, and what operators can do with it. */
-export async function itemPage(visit: ConsoleVisit): Promise<ConsolePage> {
+export async function renderItemPage(visit: ConsolePageContext): Promise<ConsolePage> {
   const { operations, url } = visit
-  const subject = await readSubject(visit, url.searchParams)
+  const subject = await readConsoleItemFromForm(visit, url.searchParams)
   const { address, version, name, cached } = subject
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
-  const { history, failure } = await readHistory(visit)
+  const { history, failure } = await readActivityHistory(visit)
   const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
-  const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[severityOf(findings)]
+  const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[getHighestSeverity(findings)]
   const title = [cached.path, version].join(' ').trim()
   const up =
-    version === undefined ? cached.origin : html`<a href="${consoleLink('item', { q: address })}">${address}</a>`
+    version === undefined ? cached.origin : html`<a href="${buildConsoleUrl('item', { q: address })}">${address}</a>`
   const where = operations.replica === undefined ? '' : ', as this replica sees it'
-  const main = html`<div class="head"><div><p class="up">${up}</p><h1>${breakable(title)}</h1>
-<p>${badge(cached.items.length === 0 && state === 'good' ? 'open' : state, message(summary.replace(name, 'It')))}</p></div></div>
-${section('Why', `In the order that the mirror checks them${where}`, steps(findings))}
-${cached.items.length > 0 && section('Cached', `${formatCount(cached.items.length, 'archive')}, ${formatSize(cached.size)}`, archives(visit, subject))}
+  const main = html`<div class="head"><div><p class="up">${up}</p><h1>${renderBreakableName(title)}</h1>
+<p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessage(summary.replace(name, 'It')))}</p></div></div>
+${renderSection('Why', `In the order that the mirror checks them${where}`, renderExplanationSteps(findings))}
+${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${formatSizeForPage(cached.size)}`, archives(visit, subject))}
 ${failure ?? callers(visit, subject, history)}
-${await orNotice(visit, () => policyLines(visit, subject))}
-${mayChange(visit) && section('Actions', 'Each action shows a preview first.', actions(visit, subject))}`
-  return { title: shortName(visit, name), tab: 'Items', main }
+${await renderOrErrorNotice(visit, () => renderPolicyEditSection(visit, subject))}
+${hasWriteRole(visit) && renderSection('Actions', 'Each action shows a preview first.', actions(visit, subject))}`
+  return { title: stripDefaultOrigin(visit, name), tab: 'Items', main }
 }
 
 /** An explanation forgets a failed verification soon, and the item would then look as if nobody had requested it. */
 function addRecordedVerificationFailure(
-  explanation: Fixed<Explanation>,
-  subject: Subject,
+  explanation: DeepReadonly<ExplainResult>,
+  subject: ConsoleItem,
   { rejections, fetches }: ActivityRecord,
-): Fixed<Explanation> {
+): DeepReadonly<ExplainResult> {
   const { findings } = explanation
-  if (subject.cached.items.length > 0 || severityOf(findings) === 'bad') return explanation
-  const failures = rejections.filter((each) => isAbout(subject, each) && failedVerification(each))
-  const [last] = newestFirst(failures)
+  if (subject.cached.items.length > 0 || getHighestSeverity(findings) === 'bad') return explanation
+  const failures = rejections.filter((each) => isAbout(subject, each) && isVerificationFailure(each))
+  const [last] = sortByLatestRequest(failures)
   if (last === undefined || fetches.some((each) => isAbout(subject, each) && each.lastAt > last.lastAt))
     return explanation
   const fact = { about: 'release', verdict: 'refused', text: last.message, code: last.code } as const
@@ -68,29 +80,29 @@ function addRecordedVerificationFailure(
   return { ...explanation, summary, findings: [...findings, fact] }
 }
 
-function isAbout({ name }: Subject, { item }: { item: string }): boolean {
+function isAbout({ name }: ConsoleItem, { item }: { item: string }): boolean {
   return `${item} `.toLowerCase().startsWith(`${name} `.toLowerCase())
 }
 
-function callers(visit: ConsoleVisit, subject: Subject, history: ActivityRecord): Markup {
+function callers(visit: ConsolePageContext, subject: ConsoleItem, history: ActivityRecord): HtmlMarkup {
   const { activity } = visit.operations
   const { address, version } = subject
   const rejections = history.rejections.filter((each) => isAbout(subject, each))
   // A module's version need not be a valid constraint.
-  const all = selectFetches(history, { address, limit: Number.POSITIVE_INFINITY })
+  const all = queryFetchHistory(history, { address, limit: Number.POSITIVE_INFINITY })
   const fetches = all.items.filter((each) => isAbout(subject, each))
   const more =
     fetches.length > MAX_CALLERS &&
-    html`<div class="pager"><a href="${consoleLink('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
-  const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : NOT_RECORDED}</p>`
-  return html`${rejections.length > 0 && section('Rejected requests', '', rejectionTable(visit, rejections, { isDetailed: true }))}
-${section('Last fetched by', '', html`${fetches.length === 0 ? none : fetchTable(visit, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && caveats(visit, all.coverage)}`)}`
+    html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
+  const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : CALLERS_NOT_RECORDED_NOTICE}</p>`
+  return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(visit, rejections, { isDetailed: true }))}
+${renderSection('Last fetched by', '', html`${fetches.length === 0 ? none : renderFetchHistoryTable(visit, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && renderUsageCaveats(visit, all.coverage)}`)}`
 }
 
-function actions({ catalog }: ConsoleVisit, { name, cached }: Subject): Markup {
+function actions({ catalog }: ConsolePageContext, { name, cached }: ConsoleItem): HtmlMarkup {
   const pinned = cached.items.filter((item) => catalog.isPinned(item)).length
   const offer = (label: string, text: string) =>
-    html`<li><a class="button" href="${consoleLink(label.toLowerCase(), { q: name })}">${label}…</a> <span>${text}</span></li>`
+    html`<li><a class="button" href="${buildConsoleUrl(label.toLowerCase(), { q: name })}">${label}…</a> <span>${text}</span></li>`
   return html`<ul class="acts">
 ${cached.items.length > 0 && offer('Verify', 'Compares the cached files with their checksums.')}
 ${offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
@@ -101,26 +113,29 @@ ${pinned < cached.items.length && offer('Purge', 'Deletes what is not pinned.')}
 }
 
 /** The platforms of a version, or the versions of an address. */
-function archives({ catalog, url, now }: ConsoleVisit, { kind, address, version, cached }: Subject): Content {
+function archives(
+  { catalog, url, now }: ConsolePageContext,
+  { kind, address, version, cached }: ConsoleItem,
+): HtmlContent {
   const listsVersions = version === undefined && kind !== 'repository'
   const labelOf = (item: CatalogItem): string =>
-    listsVersions ? versionOf(item) : platformOf(item) || (version ?? cached.path)
+    listsVersions ? getCatalogItemVersion(item) : getCatalogItemPlatform(item) || (version ?? cached.path)
   const groups = Map.groupBy(cached.items, labelOf)
   const labels: string[] = listsVersions
-    ? sortVersions(new Set(cached.items.map(versionOf))).reverse()
+    ? sortVersions(new Set(cached.items.map(getCatalogItemVersion))).reverse()
     : [...groups.keys()]
-  const page = pageOf(labels, url, (label) => label)
+  const page = paginateRows(labels, url, (label) => label)
   const rows = page.rows.map((label) => ({ label, ...catalog.buildEntry(address, groups.get(label) ?? []) }))
-  const list = table('Cached archives', rows, [
+  const list = renderHtmlTable('Cached archives', rows, [
     {
       title: listsVersions ? 'Version' : 'Archive',
       cell: ({ label }) =>
-        listsVersions ? html`<a href="${consoleLink('item', { q: `${address} ${label}` })}">${label}</a>` : label,
+        listsVersions ? html`<a href="${buildConsoleUrl('item', { q: `${address} ${label}` })}">${label}</a>` : label,
     },
     { title: 'Pinned', cell: ({ items }) => items.some((item) => catalog.isPinned(item)) && 'Pinned' },
-    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatAge(lastUsedAt, now) },
+    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
   ])
-  return html`${list}${labels.length > rows.length && pager(url, '', page)}`
+  return html`${list}${labels.length > rows.length && renderPager(url, '', page)}`
 }

@@ -1,11 +1,24 @@
 import { html } from 'hono/html'
-import { type CatalogQuery, OPERATOR } from '../../operations/catalog/catalog.ts'
-import { CATALOG_KINDS, SECTIONS } from '../catalog/catalog-visit.ts'
-import { COUNTING, INCOMPLETE, NEWEST, originSelect, readQuery } from '../catalog/list-page.ts'
-import { breakable, emptyState, heading, pager, table, withQuery } from '../elements.ts'
-import { formatAge, formatCount } from '../format.ts'
-import { formatSize } from '../state-line.ts'
-import { type ConsolePage, type ConsoleVisit, consoleLink } from './console-visit.ts'
+import { type CatalogQuery, OPERATOR_CATALOG_VIEWER } from '../../operations/catalog/catalog.ts'
+import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-visit.ts'
+import {
+  CACHE_LOADING_NOTICE,
+  INCOMPLETE_LISTING_NOTICE,
+  NEWEST_VERSION_COLUMN,
+  readCatalogQuery,
+  renderOriginSelect,
+} from '../catalog/list-page.ts'
+import {
+  renderBreakableName,
+  renderEmptyState,
+  renderHtmlTable,
+  renderPageHeading,
+  renderPager,
+  updateQueryString,
+} from '../elements.ts'
+import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
+import { formatSizeForPage } from '../state-line.ts'
+import { buildConsoleUrl, type ConsolePage, type ConsolePageContext } from './console-visit.ts'
 
 const ORDERS: Record<CatalogQuery['order'], string> = {
   size: 'Largest first',
@@ -14,34 +27,35 @@ const ORDERS: Record<CatalogQuery['order'], string> = {
 }
 
 /** Everything that is cached or in-house, by size or last use. */
-export async function itemsPage({ catalog, url, now }: ConsoleVisit): Promise<ConsolePage> {
+export async function renderItemListPage({ catalog, url, now }: ConsolePageContext): Promise<ConsolePage> {
   const kind = CATALOG_KINDS.find((each) => each === url.searchParams.get('kind')) ?? 'provider'
   const order = (['used', 'unused'] as const).find((each) => each === url.searchParams.get('order')) ?? 'size'
-  const query = readQuery(url)
-  const page = await catalog.list(OPERATOR, { ...query, kind, order })
-  if (page === 'counting') return { title: 'Items', tab: 'Items', main: html`${heading('Items')}${COUNTING}` }
-  const list = table(`${SECTIONS[kind].title}: ${ORDERS[order]}`, page.rows, [
+  const query = readCatalogQuery(url)
+  const page = await catalog.list(OPERATOR_CATALOG_VIEWER, { ...query, kind, order })
+  if (page === 'counting')
+    return { title: 'Items', tab: 'Items', main: html`${renderPageHeading('Items')}${CACHE_LOADING_NOTICE}` }
+  const list = renderHtmlTable(`${CATALOG_SECTIONS[kind].title}: ${ORDERS[order]}`, page.rows, [
     {
       title: 'Name',
       cell: ({ address, path, origin }) =>
-        html`<a href="${consoleLink('item', { q: address })}">${breakable(path)}</a> <small>${origin}</small>`,
+        html`<a href="${buildConsoleUrl('item', { q: address })}">${renderBreakableName(path)}</a> <small>${origin}</small>`,
     },
-    kind !== 'repository' && NEWEST,
-    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatAge(lastUsedAt, now) },
+    kind !== 'repository' && NEWEST_VERSION_COLUMN,
+    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
   ])
-  const empty = emptyState(
+  const empty = renderEmptyState(
     `No cached ${kind} matches`,
     html`<p class="soft">Items appear here when a client or a job fetches them.</p>`,
   )
-  const main = html`${heading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && INCOMPLETE}
-<nav class="filter" aria-label="Kinds">${CATALOG_KINDS.map((each) => html`<a href="${withQuery(url, { kind: each, origin: '' })}"${each === kind && html` aria-current="true"`}>${SECTIONS[each].title}</a>`)}</nav>
+  const main = html`${renderPageHeading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && INCOMPLETE_LISTING_NOTICE}
+<nav class="filter" aria-label="Kinds">${CATALOG_KINDS.map((each) => html`<a href="${updateQueryString(url, { kind: each, origin: '' })}"${each === kind && html` aria-current="true"`}>${CATALOG_SECTIONS[each].title}</a>`)}</nav>
 <form class="search" role="search" aria-label="Search items"><input type="hidden" name="kind" value="${kind}">
 <input type="search" name="q" value="${query.q}" aria-label="Search items" placeholder="Name, version or platform">
-${originSelect(page, query.origin)}
+${renderOriginSelect(page, query.origin)}
 <select name="order" aria-label="Order">${Object.entries(ORDERS).map(([value, label]) => html`<option value="${value}"${value === order && html` selected`}>${label}</option>`)}</select>
 <button class="primary">Show</button></form>
-${page.rows.length === 0 ? empty : html`${list}${pager(url, formatCount(page.total ?? 0, kind), page)}`}`
+${page.rows.length === 0 ? empty : html`${list}${renderPager(url, formatCountWithNoun(page.total ?? 0, kind), page)}`}`
   return { title: 'Items', tab: 'Items', main }
 }

@@ -1,11 +1,11 @@
 import { html } from 'hono/html'
-import { DENIALS } from '../../../base/errors.ts'
-import type { Rejection } from '../../operations/activity/activity-record.ts'
-import type { Markup } from '../code-block.ts'
-import { pageOf, pager, table } from '../elements.ts'
-import { formatCount, formatMoment } from '../format.ts'
-import { type ConsoleVisit, callerLinks, itemLink } from './console-visit.ts'
-import { message } from './message.ts'
+import { ACCESS_DENIED_CODES } from '../../../base/errors.ts'
+import type { RejectedRequestSummary } from '../../operations/activity/activity-record.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
+import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
+import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-visit.ts'
+import { renderLogMessage } from './message.ts'
 
 const ROWS = 10
 const DETAILED_ROWS = 50
@@ -26,7 +26,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^UPSTREAM_/, 'Check the origin with “terramirror doctor”. Cached items are still served.'],
   [/^LINK_/, 'Have the caller run the command again.'],
   [
-    new RegExp(`^(?:${DENIALS.join('|')})`),
+    new RegExp(`^(?:${ACCESS_DENIED_CODES.join('|')})`),
     'Check the caller’s token with “terramirror doctor”, or create one with “terramirror token”.',
   ],
   [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize”.'],
@@ -39,49 +39,49 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
  * Shows rejections with their callers, cause and remedy: one row per item and code, most recent first. `isDetailed`
  * adds request IDs, and shows more rows.
  */
-export function rejectionTable(
-  visit: ConsoleVisit,
-  rejections: readonly Rejection[],
+export function renderRejectedRequestsTable(
+  visit: ConsolePageContext,
+  rejections: readonly RejectedRequestSummary[],
   { isDetailed = false } = {},
-): Markup {
+): HtmlMarkup {
   const size = isDetailed ? DETAILED_ROWS : ROWS
   // Each rejected token has a cause of its own.
-  const keyOf = ({ item, code, token = '' }: Rejection) => `${item} ${code} ${token}`
+  const keyOf = ({ item, code, token = '' }: RejectedRequestSummary) => `${item} ${code} ${token}`
   const rows = [
     ...Map.groupBy(
       rejections.toSorted((a, b) => b.lastAt - a.lastAt),
       keyOf,
     ).values(),
   ].map((group) => ({
-    ...(group[0] as Rejection),
+    ...(group[0] as RejectedRequestSummary),
     count: group.reduce((sum, { count }) => sum + count, 0),
     callers: [...new Set(group.map(({ caller, project }) => project || caller))].filter(Boolean),
   }))
-  const page = pageOf(rows, visit.url, keyOf, size)
-  const list = table('Rejected requests, the most recent first', page.rows, [
+  const page = paginateRows(rows, visit.url, keyOf, size)
+  const list = renderHtmlTable('Rejected requests, the most recent first', page.rows, [
     {
       title: 'What',
       style: 'what',
       cell: ({ item, callers }) =>
-        html`${item === '' ? 'Access' : itemLink(visit, item)} <small>${callers.length > 0 && html`for ${callerLinks(callers)}`}</small>`,
+        html`${item === '' ? 'Access' : renderItemLink(visit, item)} <small>${callers.length > 0 && html`for ${renderCallerLinks(callers)}`}</small>`,
     },
     {
       title: 'When',
       style: 'when',
       cell: ({ lastAt, count }) =>
-        html`${formatMoment(lastAt, visit.now)} <small>${formatCount(count, 'time')}</small>`,
+        html`${formatDayAndTime(lastAt, visit.now)} <small>${formatCountWithNoun(count, 'time')}</small>`,
     },
     {
       title: 'Why',
       cell: ({ message: text, token, code, requestId }) =>
-        html`${message(text)} ${token && message(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
+        html`${renderLogMessage(text)} ${token && renderLogMessage(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
     },
     { title: 'What to do', style: 'what', cell: remedyFor },
   ])
-  return html`${list}${rows.length > size && pager(visit.url, formatCount(rows.length, 'cause'), page)}`
+  return html`${list}${rows.length > size && renderPager(visit.url, formatCountWithNoun(rows.length, 'cause'), page)}`
 }
 
-function remedyFor({ code, rule, token }: Rejection): string {
+function remedyFor({ code, rule, token }: RejectedRequestSummary): string {
   if (token !== undefined)
     return code === 'TOKEN_EXPIRED'
       ? 'Have the job request its token right before the command, or raise “leeway” of the identity.'

@@ -1,20 +1,20 @@
 import { html } from 'hono/html'
-import { HOUR_MS, type Hour } from '../../operations/activity/activity-record.ts'
-import type { Choice } from '../choice.ts'
-import type { Markup } from '../code-block.ts'
-import { formatClock, formatDay } from '../format.ts'
-import { formatSize } from '../state-line.ts'
+import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-record.ts'
+import type { RadioGroup } from '../choice.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { formatMonthAndDay, formatTimeOfDay } from '../format.ts'
+import { formatSizeForPage } from '../state-line.ts'
 
 /** Positions are in percent and heights in pixels, so that text keeps its size at every width. */
 const TOP = 8
 const HEIGHT = 120
 
 const RANGES = [
-  { value: 'month', label: '30 days', steps: 30, stepMs: 24 * HOUR_MS, labelEvery: 8, format: formatDay },
-  { value: 'day', label: '24 hours', steps: 24, stepMs: HOUR_MS, labelEvery: 6, format: formatClock },
+  { value: 'month', label: '30 days', steps: 30, stepMs: 24 * HOUR_MS, labelEvery: 8, format: formatMonthAndDay },
+  { value: 'day', label: '24 hours', steps: 24, stepMs: HOUR_MS, labelEvery: 6, format: formatTimeOfDay },
 ] as const
 
-export const RANGE_CHOICE: Choice = { name: 'range', legend: 'Time span', options: RANGES }
+export const TIME_RANGE_RADIO_GROUP: RadioGroup = { name: 'range', legend: 'Time span', options: RANGES }
 
 interface Point {
   readonly label: string
@@ -24,7 +24,7 @@ interface Point {
 }
 
 /** Hit rate and saved bytes, over a month and over a day. `TIME_RANGE_RADIO_GROUP` selects one. */
-export function trafficPlots(hours: readonly Hour[], now: number): Markup[] {
+export function renderTrafficPlots(hours: readonly HourlyTraffic[], now: number): HtmlMarkup[] {
   return RANGES.map(({ value, label, steps, stepMs, labelEvery, format }) => {
     const start = (Math.floor(now / stepMs) - steps + 1) * stepMs
     const between = (from: number, to: number) => hours.filter(({ at }) => at >= from && at < to)
@@ -38,17 +38,17 @@ export function trafficPlots(hours: readonly Hour[], now: number): Markup[] {
     const labels = points.map(
       (point, step) =>
         step % labelEvery === 2 &&
-        html`<text x="${percentAt(step + 0.5, steps)}" y="150" text-anchor="middle">${point.label}</text>`,
+        html`<text x="${formatSvgPercent(step + 0.5, steps)}" y="150" text-anchor="middle">${point.label}</text>`,
     )
     return html`<div class="plots" data-range="${value}">
 <figure class="plot"><figcaption><strong>${formatPercent(hitRate)}</strong> of requests served from the cache in ${label}</figcaption>${hitPlot(points, labels)}</figure>
-<figure class="plot"><figcaption><strong>${formatSize(savedBytes)}</strong> not downloaded again in ${label}</figcaption>${savedPlot(points, labels)}</figure>
+<figure class="plot"><figcaption><strong>${formatSizeForPage(savedBytes)}</strong> not downloaded again in ${label}</figcaption>${savedPlot(points, labels)}</figure>
 </div>`
   })
 }
 
-function measure(hours: readonly Hour[]): Omit<Point, 'label'> {
-  const sum = (key: keyof Hour) => hours.reduce((total, hour) => total + hour[key], 0)
+function measure(hours: readonly HourlyTraffic[]): Omit<Point, 'label'> {
+  const sum = (key: keyof HourlyTraffic) => hours.reduce((total, hour) => total + hour[key], 0)
   const responses = sum('responses')
   return {
     hitRate: responses === 0 ? undefined : sum('hits') / responses,
@@ -56,7 +56,7 @@ function measure(hours: readonly Hour[]): Omit<Point, 'label'> {
   }
 }
 
-function hitPlot(points: readonly Point[], labels: unknown): Markup {
+function hitPlot(points: readonly Point[], labels: unknown): HtmlMarkup {
   const rates = points.flatMap(({ hitRate }) => hitRate ?? [])
   const floor = Math.min(0.8, Math.floor(Math.min(...rates) * 5) / 5)
   const spots = points.flatMap(({ label, hitRate }, step) =>
@@ -66,28 +66,28 @@ function hitPlot(points: readonly Point[], labels: unknown): Markup {
     `Hit rate since ${points[0]?.label}: between ${formatPercent(Math.min(...rates))} and ${formatPercent(Math.max(...rates))}.`,
     [floor, (1 + floor) / 2, 1].map(formatPercent),
     html`<svg y="${TOP}" width="100%" height="${HEIGHT}" overflow="visible" viewBox="0 0 ${points.length} ${HEIGHT}" preserveAspectRatio="none"><polyline points="${spots.map(({ x, y }) => `${x},${y.toFixed(1)}`).join(' ')}"/></svg>
-${spots.map(({ x, y, label, hitRate }) => html`<circle cx="${percentAt(x, points.length)}" cy="${(TOP + y).toFixed(1)}" r="2.5"><title>${label}: ${formatPercent(hitRate)}</title></circle>`)}${labels}`,
+${spots.map(({ x, y, label, hitRate }) => html`<circle cx="${formatSvgPercent(x, points.length)}" cy="${(TOP + y).toFixed(1)}" r="2.5"><title>${label}: ${formatPercent(hitRate)}</title></circle>`)}${labels}`,
   )
 }
 
-function savedPlot(points: readonly Point[], labels: unknown): Markup {
+function savedPlot(points: readonly Point[], labels: unknown): HtmlMarkup {
   const most = Math.max(...points.map(({ savedBytes }) => savedBytes))
   const unit = 10 ** Math.floor(Math.log10(Math.max(most, 1_000)))
   const top = ([1, 2, 4, 6, 8].find((factor) => factor * unit >= most) ?? 10) * unit
   const bars = points.map(({ label, savedBytes }, step) => {
     const height = Math.ceil((savedBytes / top) * HEIGHT)
     const isRunning = step === points.length - 1
-    return html`<rect x="${percentAt(step + 0.15, points.length)}" y="${TOP + HEIGHT - height}" width="${percentAt(0.7, points.length)}" height="${height}" class="${isRunning && 'now'}"><title>${label}: ${formatSize(savedBytes)}${isRunning && ' so far'}</title></rect>`
+    return html`<rect x="${formatSvgPercent(step + 0.15, points.length)}" y="${TOP + HEIGHT - height}" width="${formatSvgPercent(0.7, points.length)}" height="${height}" class="${isRunning && 'now'}"><title>${label}: ${formatSizeForPage(savedBytes)}${isRunning && ' so far'}</title></rect>`
   })
   return plot(
-    `Bytes saved since ${points[0]?.label}: up to ${formatSize(most)} per bar.`,
-    ['0', formatSize(top / 2), formatSize(top)],
+    `Bytes saved since ${points[0]?.label}: up to ${formatSizeForPage(most)} per bar.`,
+    ['0', formatSizeForPage(top / 2), formatSizeForPage(top)],
     html`${bars}${labels}`,
   )
 }
 
 /** `scale` has the labels of the bottom, middle and top lines. */
-function plot(description: string, scale: readonly string[], marks: Markup): Markup {
+function plot(description: string, scale: readonly string[], marks: HtmlMarkup): HtmlMarkup {
   const lines = scale.map((label, index) => {
     const y = TOP + HEIGHT - (index * HEIGHT) / 2
     return html`<line x2="100%" y1="${y}" y2="${y}"/><text x="-10" y="${y + 4}" text-anchor="end">${label}</text>`
@@ -95,7 +95,7 @@ function plot(description: string, scale: readonly string[], marks: Markup): Mar
   return html`<svg width="100%" height="156" role="img" aria-label="${description}">${lines}${marks}</svg>`
 }
 
-export function percentAt(part: number, whole: number): string {
+export function formatSvgPercent(part: number, whole: number): string {
   return `${((part / whole) * 100).toFixed(2)}%`
 }
 

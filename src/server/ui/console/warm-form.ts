@@ -1,20 +1,20 @@
 import { html } from 'hono/html'
 import { WarmRequest } from '../../../admin-api/warm.ts'
 import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
-import { invalidRequest, requestInvalid } from '../../admin/request-problems.ts'
-import type { Markup } from '../code-block.ts'
-import { formatCount } from '../format.ts'
-import { formatSize } from '../state-line.ts'
-import { type Action, confirmationPage } from './action.ts'
-import { type ConsoleVisit, consoleLink, postForm, shortName } from './console-visit.ts'
+import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { formatCountWithNoun } from '../format.ts'
+import { formatSizeForPage } from '../state-line.ts'
+import { type ConsoleAction, renderConfirmationPage } from './action.ts'
+import { buildConsoleUrl, type ConsolePageContext, renderPostForm, stripDefaultOrigin } from './console-visit.ts'
 
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
 const MAX_PROBLEMS = 20
 const MAX_TEXT_LENGTH = 1_000_000
 
 /** The form that starts a warm job. */
-export function warmForm(visit: ConsoleVisit): Markup {
-  return postForm(
+export function renderWarmForm(visit: ConsolePageContext): HtmlMarkup {
+  return renderPostForm(
     visit,
     'warm-preview',
     html`<label for="text">Paste a lock file, a <code>.tf</code> file, or a list with one provider or module per line</label>
@@ -26,7 +26,7 @@ ${PLATFORMS.map((name, index) => html`<label><input type="checkbox" name="platfo
 }
 
 /** The preview is a dry run. */
-export const warmAction: Action = {
+export const warmCacheAction: ConsoleAction = {
   auditName: 'warm',
   async preview(visit, form) {
     const { items, bytes, unknownSizes, coverage } = await visit.operations.warm.plan(
@@ -37,7 +37,7 @@ export const warmAction: Action = {
     const problems = [
       ...Object.values(failed)
         .flat()
-        .map(({ item, reason }) => `${shortName(visit, item)} cannot be fetched: ${reason}`),
+        .map(({ item, reason }) => `${stripDefaultOrigin(visit, item)} cannot be fetched: ${reason}`),
       ...(coverage?.notCovered ?? [])
         .filter(({ item }) => item === undefined)
         .map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
@@ -45,15 +45,15 @@ export const warmAction: Action = {
     const size =
       unknownSizes === fetch.length
         ? 'The sizes are not known yet.'
-        : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${formatSize(bytes)}.`
-    const count = formatCount(fetch.length, 'item')
-    return confirmationPage(visit, {
+        : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${formatSizeForPage(bytes)}.`
+    const count = formatCountWithNoun(fetch.length, 'item')
+    return renderConfirmationPage(visit, {
       title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,
       effects: [
-        ...fetch.slice(0, MAX_PROBLEMS).map(({ item }) => `Fetches ${shortName(visit, item)}.`),
+        ...fetch.slice(0, MAX_PROBLEMS).map(({ item }) => `Fetches ${stripDefaultOrigin(visit, item)}.`),
         fetch.length > MAX_PROBLEMS && `Fetches ${fetch.length - MAX_PROBLEMS} more.`,
         fetch.length > 0 && size,
-        held.length > 0 && `Already cached: ${formatCount(held.length, 'item')}.`,
+        held.length > 0 && `Already cached: ${formatCountWithNoun(held.length, 'item')}.`,
         ...problems.slice(0, MAX_PROBLEMS),
         problems.length > MAX_PROBLEMS && `There are ${problems.length - MAX_PROBLEMS} more problems.`,
       ],
@@ -66,17 +66,18 @@ export const warmAction: Action = {
   async run({ operations }, form, change) {
     const { id } = await operations.warm.start(readRequest(form))
     change.target = `pasted text: job ${id}`
-    return consoleLink('job', { id })
+    return buildConsoleUrl('job', { id })
   },
 }
 
 /** @throws MirrorError `REQUEST_INVALID` */
 function readRequest(form: URLSearchParams): WarmRequest {
   const text = (form.get('text') ?? '').replaceAll('\r\n', '\n')
-  if (text.trim() === '') throw requestInvalid(['paste a lock file or a list'])
-  if (text.length > MAX_TEXT_LENGTH) throw requestInvalid(['the text is larger than 1 MB; use "terramirror warm"'])
+  if (text.trim() === '') throw createInvalidRequestError(['paste a lock file or a list'])
+  if (text.length > MAX_TEXT_LENGTH)
+    throw createInvalidRequestError(['the text is larger than 1 MB; use "terramirror warm"'])
   const parsed = WarmRequest.safeParse({ ...readText(text), platforms: form.getAll('platform') })
-  if (!parsed.success) throw invalidRequest('body', parsed.error.issues)
+  if (!parsed.success) throw zodIssuesToRequestError('body', parsed.error.issues)
   return parsed.data
 }
 

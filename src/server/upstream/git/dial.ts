@@ -1,20 +1,20 @@
 import type { Socket } from 'node:net'
-import { authorityOf, bareHostname, parseAuthority } from '../../../base/net/authority.ts'
+import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../../base/net/authority.ts'
 import type { HttpProxy, ProxySelector } from '../../../base/net/proxy.ts'
 import { connectThroughSocks } from '../../../base/net/socks.ts'
-import { lookUpHost } from '../name-lookup.ts'
-import type { TrustedRoots } from '../trusted-roots.ts'
+import { sharedDnsLookup } from '../name-lookup.ts'
+import type { TlsTrustStore } from '../trusted-roots.ts'
 
 /** Opens a plain TCP connection to the host and port of a URL. Fails with `AddressRefused` or with Node's own error. */
-export type Dial = (url: URL) => Promise<Socket>
+export type TcpDialer = (url: URL) => Promise<Socket>
 
 /** How to connect for an origin. The fields are the same as in `OriginConnectionPoolOptions`. */
-export interface DialOptions {
+export interface TcpDialerOptions {
   readonly hostname: string
   readonly address: { readonly host: string; readonly port: number } | undefined
   readonly allowPrivateAddresses: boolean
   readonly proxies: ProxySelector
-  readonly roots: TrustedRoots
+  readonly roots: TlsTrustStore
   readonly connectTimeoutMs: number
 }
 
@@ -22,23 +22,29 @@ export interface DialOptions {
  * Opens connections under the address guard of an origin, or through its proxy. The origin's own host is reached at its
  * configured address.
  */
-export function createDial(options: DialOptions): Dial {
+export function createSsrfSafeDialer(options: TcpDialerOptions): TcpDialer {
   return async (url) => {
-    const address = authorityOf(url) === parseAuthority(options.hostname) ? options.address : undefined
+    const address = getHostPort(url) === parseHostPort(options.hostname) ? options.address : undefined
     const proxy = address === undefined ? options.proxies.find(url) : undefined
     if (proxy === undefined) return await dialGuarded(url, address, options)
     if (proxy.kind === 'http') return await dialThroughProxy(proxy, url, options)
-    const destination = { host: bareHostname(url), port: Number(url.port || 443) }
+    const destination = { host: getUnbracketedHostname(url), port: Number(url.port || 443) }
     return await connectThroughSocks(proxy, destination, options.connectTimeoutMs)
   }
 }
 
-async function dialGuarded(url: URL, address: DialOptions['address'], options: DialOptions): Promise<Socket> {
+async function dialGuarded(url: URL, address: TcpDialerOptions['address'], options: TcpDialerOptions): Promise<Socket> {
   // Imported at the first use, because undici takes a third of the program's loading time.
-  const { createConnector } = await import('../connector.ts')
+  const { createSsrfSafeConnector } = await import('../connector.ts')
   const { allowPrivateAddresses, connectTimeoutMs: timeoutMs } = options
-  const hostname = bareHostname(url)
-  const connect = createConnector({ hostname, timeoutMs, allowPrivateAddresses, secureContext: undefined, address })
+  const hostname = getUnbracketedHostname(url)
+  const connect = createSsrfSafeConnector({
+    hostname,
+    timeoutMs,
+    allowPrivateAddresses,
+    secureContext: undefined,
+    address,
+  })
   const port = url.port || '443'
   const { promise, resolve, reject } = Promise.withResolvers<Socket>()
   // The program that uses the connection speaks TLS or ssh itself.
@@ -48,13 +54,17 @@ async function dialGuarded(url: URL, address: DialOptions['address'], options: D
   return await promise
 }
 
-async function dialThroughProxy(proxy: HttpProxy, url: URL, { roots, connectTimeoutMs }: DialOptions): Promise<Socket> {
+async function dialThroughProxy(
+  proxy: HttpProxy,
+  url: URL,
+  { roots, connectTimeoutMs }: TcpDialerOptions,
+): Promise<Socket> {
   const { buildConnector, Client } = await import('undici')
   const secureContext = roots.find(proxy.authority)
   const connect = buildConnector({
     allowH2: false,
     timeout: connectTimeoutMs,
-    lookup: lookUpHost,
+    lookup: sharedDnsLookup,
     secureContext,
   })
   const client = new Client(proxy.url.origin, {
@@ -63,7 +73,7 @@ async function dialThroughProxy(proxy: HttpProxy, url: URL, { roots, connectTime
     headersTimeout: connectTimeoutMs,
   })
   try {
-    const target = authorityOf(url)
+    const target = getHostPort(url)
     const { authorization } = proxy
     const { socket, statusCode } = await client.connect({
       path: target,

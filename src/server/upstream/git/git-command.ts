@@ -1,7 +1,7 @@
-import { startGit } from './git-process.ts'
-import type { Environment, GitContext } from './launcher/messages.ts'
+import { startGitProcess } from './git-process.ts'
+import type { GitEnvironment, GitProcessContext } from './launcher/messages.ts'
 
-export type { Environment } from './launcher/messages.ts'
+export type { GitEnvironment } from './launcher/messages.ts'
 
 export class GitFailed extends Error {
   override readonly name = 'GitFailed'
@@ -16,7 +16,7 @@ export class GitFailed extends Error {
 const MAX_OUTPUT = 64 * 1024 * 1024
 
 /** Where and how a command runs. */
-export interface GitCommandOptions extends GitContext {
+export interface GitCommandOptions extends GitProcessContext {
   /** Kills git and the processes that it started. */
   readonly signal: AbortSignal
   /** Standard input. */
@@ -29,7 +29,7 @@ export interface GitCommandOptions extends GitContext {
  * The context for a command in a bare repository. Git 3 uses a bare repository only if `GIT_DIR` names it, and then
  * searches no parent directory.
  */
-export function inRepository(gitDir: string, env: Environment): GitContext {
+export function bareRepositoryContext(gitDir: string, env: GitEnvironment): GitProcessContext {
   return { cwd: gitDir, env: { ...env, GIT_DIR: '.' } }
 }
 
@@ -41,7 +41,7 @@ export async function runGit(
   args: readonly string[],
   { cwd, env, signal, input, onStderr }: GitCommandOptions,
 ): Promise<Buffer> {
-  await using git = await startGit(args, { cwd, env, signal })
+  await using git = await startGitProcess(args, { cwd, env, signal })
   if (input !== undefined) git.write(input)
   git.end()
   const output = await readAll(git.output)

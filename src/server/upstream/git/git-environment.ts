@@ -2,17 +2,17 @@ import { chmod, copyFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
-import { listPublicRoots } from '../../../base/net/ca-certificates.ts'
+import { listDefaultRootCas } from '../../../base/net/ca-certificates.ts'
 import { shellQuote } from '../../../base/runtime/shell-quote.ts'
-import type { Environment } from './git-command.ts'
+import type { GitEnvironment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
-import { findLogin } from './git-login.ts'
-import type { TunnelProxy } from './tunnel-proxy.ts'
+import { findGitHostLogin } from './git-login.ts'
+import type { GitEgressProxy } from './tunnel-proxy.ts'
 
 export interface GitEnvironmentParts {
   /** A directory for this fetch only. The caller deletes it. */
   readonly directory: string
-  readonly proxy: TunnelProxy
+  readonly proxy: GitEgressProxy
   /** By `host[:port]`, as configured. */
   readonly credentials: ReadonlyMap<string, GitCredentials>
   /** PEM texts, added to the public roots. */
@@ -44,7 +44,7 @@ const IGNORED_FSCK_ERRORS = [
 ]
 
 /** How git checks and stores the objects that it fetches. */
-export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[] = [
+export const GIT_OBJECT_CONFIG: readonly (readonly [key: string, value: string])[] = [
   ['fetch.fsckObjects', 'true'],
   ...IGNORED_FSCK_ERRORS.map((fault) => [`fetch.fsck.${fault}`, 'ignore'] as const),
   ['fetch.recurseSubmodules', 'false'],
@@ -67,7 +67,7 @@ export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[]
  * filter, helper or prompt, uses only https and ssh, and connects only through our proxy. Secrets are in files in the
  * directory (mode 0600) and in the environment, never in arguments.
  */
-export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<Environment> {
+export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<GitEnvironment> {
   const { directory, proxy } = parts
   const files = {
     ca: join(directory, 'ca.pem'),
@@ -75,7 +75,7 @@ export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<En
     ssh: join(directory, 'ssh_config'),
   }
   const hostCas = [...parts.credentials.values()].flatMap(({ ca }) => ca ?? [])
-  await writeFile(files.ca, [...listPublicRoots(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
+  await writeFile(files.ca, [...listDefaultRootCas(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
   await writeFile(files.credentials, credentialLines(parts.credentials), { mode: 0o600 })
   await writeFile(files.ssh, await sshConfig(parts), { mode: 0o600 })
   const settings = gitSettings({ ...parts, files })
@@ -129,14 +129,14 @@ function gitSettings(
     ['credential.helper', `store --file=${shellQuote(files.credentials)}`],
     ['credential.useHttpPath', 'false'],
     ['protocol.version', '2'],
-    ...OBJECT_SETTINGS,
+    ...GIT_OBJECT_CONFIG,
   ]
 }
 
 function credentialLines(credentials: ReadonlyMap<string, GitCredentials>): string {
   return [...credentials]
     .map(([host, known]) => {
-      const login = findLogin(host, known)
+      const login = findGitHostLogin(host, known)
       return login === undefined
         ? ''
         : `https://${[login.user, login.password].map(encodeURIComponent).join(':')}@${host}\n`
@@ -145,7 +145,7 @@ function credentialLines(credentials: ReadonlyMap<string, GitCredentials>): stri
 }
 
 /** The `host[:port]` under which ssh credentials are configured. Port 22 is left out. */
-export function sshHost({ hostname, port }: URL): string {
+export function formatSshHost({ hostname, port }: URL): string {
   return port === '' || port === '22' ? hostname : `${hostname}:${port}`
 }
 

@@ -1,11 +1,11 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { refusedSource } from '../../../terraform/protocol/module-source.ts'
-import { placeOf } from '../failure.ts'
+import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
+import { toUpstreamErrorFields } from '../failure.ts'
 import { GitFailed } from './git-command.ts'
 
 const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi
 
-export const DISK_FULL = /no space left on device|disk quota exceeded|out of diskspace/i
+export const GIT_DISK_FULL_PATTERN = /no space left on device|disk quota exceeded|out of diskspace/i
 
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
@@ -14,13 +14,13 @@ type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: strin
 /** Git's error messages, and the errors that they map to. The first match wins. */
 const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
   [
-    DISK_FULL,
+    GIT_DISK_FULL_PATTERN,
     (fields) =>
       new MirrorError('STORAGE_FULL', `Cannot fetch ${fields.upstreamUrl}: the disk is full.`, { operation: 'fetch' }),
   ],
   [
     /cannot run ssh|\bssh: (?:command )?not found/i,
-    () => refusedSource('git::ssh', "`ssh` is not installed on the mirror's machine"),
+    () => rejectedSourceError('git::ssh', "`ssh` is not installed on the mirror's machine"),
   ],
   [
     /protocol .* (?:not supported|disabled)|transport .* not allowed/i,
@@ -83,12 +83,12 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
 const RATE_LIMIT = /error: 429|http 429|too many requests|rate limit|temporarily limiting/i
 
 /** The HTTP status if git failed because the host limits our requests. */
-export function findRateLimit(error: unknown): number | undefined {
+export function findGitRateLimitStatus(error: unknown): number | undefined {
   return error instanceof GitFailed && RATE_LIMIT.test(withoutNames(error.stderr)) ? 429 : undefined
 }
 
 /** Whether git failed because a host, or our own proxy, denied access. */
-export function isAccessRefused(error: unknown): boolean {
+export function isGitAccessDenied(error: unknown): boolean {
   return (
     error instanceof GitFailed &&
     /\b40[13]\b|authentication failed|could not read (?:user|pass)/i.test(withoutNames(error.stderr))
@@ -96,7 +96,7 @@ export function isAccessRefused(error: unknown): boolean {
 }
 
 /** Whether git failed because the host does not have what was requested. */
-export function isNotFound(error: unknown): boolean {
+export function isGitNotFoundError(error: unknown): boolean {
   return error instanceof GitFailed && NOT_FOUND.test(withoutNames(error.stderr))
 }
 
@@ -104,11 +104,11 @@ export function isNotFound(error: unknown): boolean {
  * Converts the error of a fetch to a `MirrorError` where possible. `proxyError` is why our proxy rejected a connection,
  * which git does not know.
  */
-export function gitError(error: unknown, url: URL, proxyError: MirrorError | undefined): unknown {
+export function translateGitError(error: unknown, url: URL, proxyError: MirrorError | undefined): unknown {
   if (isMirrorError(error) || !(error instanceof GitFailed)) return error
   if (proxyError !== undefined) return proxyError
-  const fields = placeOf(url)
-  const gitMessage = firstComplaint(error.stderr)
+  const fields = toUpstreamErrorFields(url)
+  const gitMessage = summarizeGitStderr(error.stderr)
   const plain = withoutNames(error.stderr)
   const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(plain))?.[1]
   if (explain !== undefined) return explain(fields, gitMessage)
@@ -139,7 +139,7 @@ function withoutNames(stderr: string): string {
 }
 
 /** The most informative line, in printable ASCII. URLs are removed, because they may contain secrets. */
-export function firstComplaint(stderr: string): string {
+export function summarizeGitStderr(stderr: string): string {
   const lines = stderr.split('\n').map((line) => line.trim())
   const line =
     lines.find((text) => /^(?:fatal|error|remote|ssh|.*denied)/i.test(text)) ?? lines.find((text) => text !== '')

@@ -1,7 +1,7 @@
 import { dirname } from 'node:path'
-import type { GitSource } from '../../../terraform/protocol/module-source.ts'
-import { type Environment, GitFailed, inRepository, runGit } from './git-command.ts'
-import { resolveRef, unknownRef } from './git-refs.ts'
+import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
+import { bareRepositoryContext, type GitEnvironment, GitFailed, runGit } from './git-command.ts'
+import { resolveRemoteRef, unknownGitRefError } from './git-refs.ts'
 
 /** A commit and the local repository that has its objects. */
 export interface FetchedCommit {
@@ -13,10 +13,10 @@ export interface FetchedCommit {
   readonly moving: boolean
 }
 
-export interface FetchParts {
+export interface CommitFetchParts {
   /** An empty directory for the new repository. */
   readonly gitDir: string
-  readonly env: Environment
+  readonly env: GitEnvironment
   readonly signal: AbortSignal
 }
 
@@ -29,23 +29,26 @@ const ALL_REFS = ['+refs/heads/*:refs/heads/*', '+refs/tags/*:refs/tags/*']
  * whole history otherwise.
  * @throws GitFailed, the reason of the signal, or MirrorError `UPSTREAM_INVALID` if the commit does not exist
  */
-export async function fetchCommit(source: GitSource, { gitDir, env, signal }: FetchParts): Promise<FetchedCommit> {
+export async function fetchCommit(
+  source: GitModuleSource,
+  { gitDir, env, signal }: CommitFetchParts,
+): Promise<FetchedCommit> {
   const git = async (...args: string[]): Promise<string> =>
-    (await runGit(args, { ...inRepository(gitDir, env), signal })).toString('utf8').trim()
-  const { name, commit, moving, format } = await resolveRef(source, { cwd: dirname(gitDir), env, signal })
+    (await runGit(args, { ...bareRepositoryContext(gitDir, env), signal })).toString('utf8').trim()
+  const { name, commit, moving, format } = await resolveRemoteRef(source, { cwd: dirname(gitDir), env, signal })
   await git('init', '--quiet', '--bare', '--template=', `--object-format=${format}`)
   const fetch = (...args: string[]) => git('fetch', '--quiet', '--no-tags', '--no-write-fetch-head', ...args)
   const isShallow = commit !== undefined && (await fetchShallow(source, `+${name}:${FETCHED_REF}`, fetch))
   if (!isShallow) await fetch('--', source.url.href, ...ALL_REFS)
   // The ref may have moved since it was listed, so the fetched commit counts.
   const found = isShallow ? await findCommit(git, [FETCHED_REF]) : await findCommit(git, [commit, source.ref, name])
-  if (found === undefined) throw unknownRef(source.url, source.ref)
+  if (found === undefined) throw unknownGitRefError(source.url, source.ref)
   return { gitDir, commit: found, moving }
 }
 
 /** Fetches one commit without its history. False if the server does not support that. */
 async function fetchShallow(
-  { url }: GitSource,
+  { url }: GitModuleSource,
   refspec: string,
   fetch: (...args: string[]) => Promise<string>,
 ): Promise<boolean> {

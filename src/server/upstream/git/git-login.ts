@@ -1,22 +1,22 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type BasicLogin, formatBasic } from '../../../base/net/basic-login.ts'
-import type { Environment } from './git-command.ts'
+import { type BasicAuthLogin, formatBasicAuthHeader } from '../../../base/net/basic-login.ts'
+import type { GitEnvironment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
-import type { TunnelProxy } from './tunnel-proxy.ts'
+import type { GitEgressProxy } from './tunnel-proxy.ts'
 
 /** The login that is configured for a host; undefined if there is none. */
-export function findLogin(host: string, { basic, token = '' }: GitCredentials = {}): BasicLogin | undefined {
+export function findGitHostLogin(host: string, { basic, token = '' }: GitCredentials = {}): BasicAuthLogin | undefined {
   const [user = '', ...rest] = basic?.split(':') ?? [tokenUser(host, token), token]
   const password = rest.join(':')
   return password === '' ? undefined : { user, password }
 }
 
 /** The `Authorization` headers to try at a host. Most hosts take a token as a password, some only as a bearer token. */
-export function listAuthorizations(host: string, credentials: GitCredentials | undefined): string[] {
-  const login = findLogin(host, credentials)
+export function listGitAuthHeaders(host: string, credentials: GitCredentials | undefined): string[] {
+  const login = findGitHostLogin(host, credentials)
   if (login === undefined) return []
-  return [formatBasic(login), ...(credentials?.token === undefined ? [] : [`Bearer ${credentials.token}`])]
+  return [formatBasicAuthHeader(login), ...(credentials?.token === undefined ? [] : [`Bearer ${credentials.token}`])]
 }
 
 /** Bitbucket Cloud requires different user names for API tokens and access tokens. The default is GitHub's. */
@@ -30,10 +30,15 @@ function tokenUser(host: string, token: string): string {
  * only after a 401, which public repositories never return, and hosts allow anonymous clients far fewer requests. Git
  * would also send the login to the target of a redirect, so this environment can connect to no other host.
  */
-export async function withLogin(
-  env: Environment,
-  { url, authorization, proxy, directory }: { url: URL; authorization: string; proxy: TunnelProxy; directory: string },
-): Promise<Environment> {
+export async function withPreemptiveGitAuth(
+  env: GitEnvironment,
+  {
+    url,
+    authorization,
+    proxy,
+    directory,
+  }: { url: URL; authorization: string; proxy: GitEgressProxy; directory: string },
+): Promise<GitEnvironment> {
   const path = join(directory, 'login')
   const header = `Authorization: ${authorization}`.replaceAll(/["\\]/g, '\\$&')
   const section = `[http "${url.origin}/"]\n\textraHeader = "${header}"\n`

@@ -1,15 +1,15 @@
-import { invalidModule, type SourceEntry } from '../../../terraform/module-archive/tree-layout.ts'
-import { type Environment, type GitCommandOptions, GitFailed, inRepository, runGit } from './git-command.ts'
-import { type GitProcess, startGit } from './git-process.ts'
+import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
+import { bareRepositoryContext, type GitCommandOptions, type GitEnvironment, GitFailed, runGit } from './git-command.ts'
+import { type GitProcess, startGitProcess } from './git-process.ts'
 
 /** Where the bytes of a file are: an object in one of the fetched repositories. */
-export interface GitPlace {
-  readonly objects: GitObjects
+export interface GitBlobLocation {
+  readonly objects: GitObjectReader
   readonly id: string
 }
 
 /** A submodule: a directory that stands for a commit of another repository. */
-export interface Gitlink {
+export interface GitSubmoduleEntry {
   readonly path: string
   readonly commit: string
 }
@@ -21,19 +21,22 @@ const ENTRY = /^(\d{6}) (blob|commit) ([0-9a-f]+) +(\d+|-)\t(.+)$/s
  * Reads trees and files directly from a repository's objects. There is never a working tree, so no filter, hook or
  * line-ending rule can change a file. Disposing ends the git process.
  */
-export class GitObjects implements AsyncDisposable {
+export class GitObjectReader implements AsyncDisposable {
   readonly #options: GitCommandOptions
   #reader: Promise<BlobReader> | undefined
 
-  constructor({ gitDir, env, signal }: { gitDir: string; env: Environment; signal: AbortSignal }) {
-    this.#options = { ...inRepository(gitDir, env), signal }
+  constructor({ gitDir, env, signal }: { gitDir: string; env: GitEnvironment; signal: AbortSignal }) {
+    this.#options = { ...bareRepositoryContext(gitDir, env), signal }
   }
 
   /** All files, links and submodules of a commit. @throws GitFailed; MirrorError `MODULE_INVALID` */
-  async list(commit: string, maxFiles: number): Promise<{ entries: SourceEntry<GitPlace>[]; gitlinks: Gitlink[] }> {
+  async list(
+    commit: string,
+    maxFiles: number,
+  ): Promise<{ entries: FileOrLinkEntry<GitBlobLocation>[]; gitlinks: GitSubmoduleEntry[] }> {
     const output = await runGit(['ls-tree', '-r', '-l', '-z', '--full-tree', commit], this.#options)
-    const entries: SourceEntry<GitPlace>[] = []
-    const gitlinks: Gitlink[] = []
+    const entries: FileOrLinkEntry<GitBlobLocation>[] = []
+    const gitlinks: GitSubmoduleEntry[] = []
     for (const line of decode(output).split('\0')) {
       const [, mode, type, id = '', size, path = ''] = ENTRY.exec(line) ?? []
       if (type === undefined) continue
@@ -43,7 +46,7 @@ export class GitObjects implements AsyncDisposable {
         const content = { objects: this, id }
         entries.push({ kind: 'file', path, executable: mode === '100755', size: Number(size), content })
       }
-      if (entries.length > maxFiles) throw invalidModule(`it has more than ${maxFiles} files`)
+      if (entries.length > maxFiles) throw invalidModuleError(`it has more than ${maxFiles} files`)
     }
     return { entries, gitlinks }
   }
@@ -68,7 +71,7 @@ export class GitObjects implements AsyncDisposable {
    * @throws MirrorError `MODULE_INVALID`, `GIT_UNAVAILABLE`, or the reason of the signal
    */
   async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
-    this.#reader ??= startGit(['cat-file', '--batch'], this.#options).then((git) => new BlobReader(git))
+    this.#reader ??= startGitProcess(['cat-file', '--batch'], this.#options).then((git) => new BlobReader(git))
     yield* (await this.#reader).read(id, size)
   }
 
@@ -77,8 +80,8 @@ export class GitObjects implements AsyncDisposable {
     await reader?.[Symbol.asyncDispose]()
   }
 
-  async #link(path: string, id: string, size: number): Promise<SourceEntry<GitPlace>> {
-    if (size > MAX_TARGET_BYTES) throw invalidModule('the target of a link is too long')
+  async #link(path: string, id: string, size: number): Promise<FileOrLinkEntry<GitBlobLocation>> {
+    if (size > MAX_TARGET_BYTES) throw invalidModuleError('the target of a link is too long')
     const chunks: Uint8Array[] = []
     for await (const bytes of this.read(id, size)) chunks.push(bytes)
     return { kind: 'link', path, target: decode(Buffer.concat(chunks)), from: 'folder' }
@@ -132,7 +135,7 @@ class BlobReader implements AsyncDisposable {
       this.#rest = Buffer.concat([bytes.subarray(end + 1), this.#rest])
       break
     }
-    if (line !== `${id} blob ${size}`) throw invalidModule('an object is missing in its repository')
+    if (line !== `${id} blob ${size}`) throw invalidModuleError('an object is missing in its repository')
   }
 
   async #take(maxBytes: number): Promise<Buffer> {
@@ -141,7 +144,7 @@ class BlobReader implements AsyncDisposable {
       if (done === true) {
         // If git could not be run, the module is not to blame.
         await this.#git.exit
-        throw invalidModule('its repository cannot be read completely')
+        throw invalidModuleError('its repository cannot be read completely')
       }
       this.#rest = value
     }
@@ -155,6 +158,6 @@ function decode(bytes: Buffer): string {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
   } catch (error) {
-    throw invalidModule('it has a path that is not UTF-8', error)
+    throw invalidModuleError('it has a path that is not UTF-8', error)
   }
 }

@@ -1,23 +1,23 @@
 import { text } from 'node:stream/consumers'
-import { Budget } from '../../../base/concurrency/budget.ts'
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { ResourceBudget } from '../../../base/concurrency/budget.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { findGitVersionProblem } from '../../../terraform/protocol/git-version.ts'
-import { refusedSource } from '../../../terraform/protocol/module-source.ts'
-import { gitUnavailable, Launcher } from './launcher/launcher.ts'
-import type { GitContext, GitExit } from './launcher/messages.ts'
+import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
+import { GitProcessLauncher, gitUnavailableError } from './launcher/launcher.ts'
+import type { GitExitStatus, GitProcessContext } from './launcher/messages.ts'
 
 /** What a shell exits with if it cannot execute a program, or does not find it. */
 const NOT_EXECUTABLE = 126
 const NOT_FOUND = 127
 
-const launcher = new Launcher({ idleMs: 60_000, replyMs: 30_000 })
+const launcher = new GitProcessLauncher({ idleMs: 60_000, replyMs: 30_000 })
 /** The limit for all git processes. Callers have lower limits, so that one kind of work cannot use it up. */
-const commands = new Budget({ name: 'git commands', total: 128, maxWaitMs: 60_000 })
+const commands = new ResourceBudget({ name: 'git commands', total: 128, maxWaitMs: 60_000 })
 const VERSION_CHECK_TIMEOUT_MS = 30_000
 /** Keyed by `PATH`, which selects the git binary. Failures are not cached, so installing git needs no restart. */
 const versionChecks = new Map<string | undefined, Promise<void>>()
 
-type GitOptions = GitContext & { readonly signal: AbortSignal }
+type GitOptions = GitProcessContext & { readonly signal: AbortSignal }
 
 /** A running `git`. Disposing kills it and the processes that it started, and waits for its end. */
 export interface GitProcess extends AsyncDisposable {
@@ -27,7 +27,7 @@ export interface GitProcess extends AsyncDisposable {
    * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it crashed or was killed
    *   externally, or the reason of the signal
    */
-  readonly exit: Promise<GitExit>
+  readonly exit: Promise<GitExitStatus>
   /** Writes to its standard input. */
   write(bytes: Uint8Array | string): void
   /** Closes its standard input. */
@@ -39,7 +39,7 @@ export interface GitProcess extends AsyncDisposable {
  * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is missing or too old, `GIT_UNAVAILABLE`, `OVERLOADED`, or the
  *   reason of `signal`
  */
-export async function startGit(args: readonly string[], options: GitOptions): Promise<GitProcess> {
+export async function startGitProcess(args: readonly string[], options: GitOptions): Promise<GitProcess> {
   const { env, signal } = options
   signal.throwIfAborted()
   if (!versionChecks.has(env.PATH)) {
@@ -47,7 +47,7 @@ export async function startGit(args: readonly string[], options: GitOptions): Pr
     versionChecks.set(env.PATH, check)
     check.catch(() => versionChecks.delete(env.PATH))
   }
-  await untilAborted(Promise.resolve(versionChecks.get(env.PATH)), signal)
+  await awaitUnlessAborted(Promise.resolve(versionChecks.get(env.PATH)), signal)
   return await launch(args, options)
 }
 
@@ -62,7 +62,7 @@ async function checkVersion(PATH: string | undefined): Promise<void> {
   git.end()
   const [output] = await Promise.all([text(git.output), git.exit])
   const problem = findGitVersionProblem(output)
-  if (problem !== undefined) throw refusedSource('git', `${problem} on the mirror's machine`)
+  if (problem !== undefined) throw rejectedSourceError('git', `${problem} on the mirror's machine`)
 }
 
 async function launch(args: readonly string[], { signal, ...context }: GitOptions): Promise<GitProcess> {
@@ -90,9 +90,9 @@ async function launch(args: readonly string[], { signal, ...context }: GitOption
 }
 
 /** Callers treat a git failure as a sign of a damaged or empty repository. These exits mean neither, so they throw. */
-function assertRan(exit: GitExit): GitExit {
-  if (exit.code === NOT_FOUND) throw refusedSource('git', "`git` is not installed on the mirror's machine")
-  if (exit.code === NOT_EXECUTABLE) throw gitUnavailable('the program cannot be executed')
-  if (exit.signal !== null) throw gitUnavailable(`it was killed (${exit.signal})`)
+function assertRan(exit: GitExitStatus): GitExitStatus {
+  if (exit.code === NOT_FOUND) throw rejectedSourceError('git', "`git` is not installed on the mirror's machine")
+  if (exit.code === NOT_EXECUTABLE) throw gitUnavailableError('the program cannot be executed')
+  if (exit.signal !== null) throw gitUnavailableError(`it was killed (${exit.signal})`)
   return exit
 }

@@ -1,11 +1,11 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { findRemoteRef, type GitSource } from '../../../terraform/protocol/module-source.ts'
+import { type GitModuleSource, resolveRemoteTrackingRef } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
-import { type Environment, runGit } from './git-command.ts'
+import { type GitEnvironment, runGit } from './git-command.ts'
 
 /** What the ref of a source points to now. */
-export interface ResolvedRef {
+export interface ResolvedRemoteRef {
   /** The full name (`refs/tags/v1`, `HEAD`), or the commit's id if the source names a commit. */
   readonly name: string
   /** Full id. Undefined for a short id, which only the history can complete. */
@@ -20,7 +20,7 @@ type ObjectFormat = 'sha1' | 'sha256'
 const SHORT_ID = /^[0-9a-f]{4,64}$/
 
 /** The hash function that produced an object id. Git fetches only between repositories that use the same one. */
-export function objectFormatOf(id: string | undefined): ObjectFormat {
+export function detectGitObjectFormat(id: string | undefined): ObjectFormat {
   return id?.length === 64 ? 'sha256' : 'sha1'
 }
 
@@ -28,28 +28,28 @@ export function objectFormatOf(id: string | undefined): ObjectFormat {
  * Queries the repository for the commit of a ref. As in `git rev-parse`, a tag wins over a branch of the same name.
  * @throws GitFailed, or MirrorError `UPSTREAM_INVALID` if there is no such tag or branch and the ref cannot be a commit
  */
-export async function resolveRef(
-  { url, ref }: GitSource,
-  { cwd, env, signal }: { cwd: string; env: Environment; signal: AbortSignal },
-): Promise<ResolvedRef> {
+export async function resolveRemoteRef(
+  { url, ref }: GitModuleSource,
+  { cwd, env, signal }: { cwd: string; env: GitEnvironment; signal: AbortSignal },
+): Promise<ResolvedRemoteRef> {
   if (ref !== undefined && isFullCommitId(ref))
-    return { name: ref, commit: ref, moving: false, format: objectFormatOf(ref) }
+    return { name: ref, commit: ref, moving: false, format: detectGitObjectFormat(ref) }
   const names = ref === undefined ? ['HEAD'] : candidates(ref)
   const patterns = names.flatMap((name) => (name.startsWith('refs/tags/') ? [name, `${name}^{}`] : [name]))
   // A short id does not show the object format, but HEAD does.
   const output = await runGit(['ls-remote', '--quiet', '--', url.href, 'HEAD', ...patterns], { cwd, env, signal })
   const found = parseListing(output.toString('utf8'))
-  const format = objectFormatOf(found.values().next().value)
+  const format = detectGitObjectFormat(found.values().next().value)
   for (const name of names) {
     // Annotated tags have a second line, with the commit.
     const commit = found.get(`${name}^{}`) ?? found.get(name)
     if (commit !== undefined) return { name, commit, moving: !name.startsWith('refs/tags/'), format }
   }
   if (ref !== undefined && SHORT_ID.test(ref)) return { name: ref, commit: undefined, moving: false, format }
-  throw unknownRef(url, ref)
+  throw unknownGitRefError(url, ref)
 }
 
-export function unknownRef(url: URL, ref: string | undefined): MirrorError<'UPSTREAM_INVALID'> {
+export function unknownGitRefError(url: URL, ref: string | undefined): MirrorError<'UPSTREAM_INVALID'> {
   const upstreamUrl = redactUrl(url)
   const reason =
     ref === undefined ? 'it has no default branch' : `it has no tag, branch or commit ${JSON.stringify(ref)}`
@@ -65,7 +65,7 @@ export function unknownRef(url: URL, ref: string | undefined): MirrorError<'UPST
 }
 
 function candidates(ref: string): string[] {
-  const remote = findRemoteRef(ref)
+  const remote = resolveRemoteTrackingRef(ref)
   if (ref.startsWith('refs/')) return [remote ?? ref]
   const tags = [`refs/${ref}`, `refs/tags/${ref}`].filter(isTagOrBranch)
   return [...tags, ...(remote === undefined ? [] : [remote]), `refs/heads/${ref}`]

@@ -1,45 +1,49 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
-import { formatBasic } from '../../../base/net/basic-login.ts'
-import type { ModuleLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { invalidModule, type SourceEntry } from '../../../terraform/module-archive/tree-layout.ts'
-import { type GitSource, parseRemoteSource, refusedSource } from '../../../terraform/protocol/module-source.ts'
+import { formatBasicAuthHeader } from '../../../base/net/basic-login.ts'
+import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
+import {
+  type GitModuleSource,
+  parseRemoteModuleSource,
+  rejectedSourceError,
+} from '../../../terraform/protocol/module-source.ts'
 import { AttemptFailed } from '../failure.ts'
-import type { Workspace } from '../module-source/workspace.ts'
-import type { RateLimits } from '../rate-limits.ts'
-import { type Environment, type GitCommandOptions, inRepository, runGit } from './git-command.ts'
+import type { TempWorkspace } from '../module-source/workspace.ts'
+import type { HostRateLimitTracker } from '../rate-limits.ts'
+import { bareRepositoryContext, type GitCommandOptions, type GitEnvironment, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
-import { findRateLimit, gitError, isAccessRefused } from './git-failure.ts'
+import { findGitRateLimitStatus, isGitAccessDenied, translateGitError } from './git-failure.ts'
 import { fetchCommit } from './git-fetch.ts'
-import { listAuthorizations, withLogin } from './git-login.ts'
-import { GitObjects, type GitPlace } from './git-objects.ts'
-import { resolveRef } from './git-refs.ts'
-import type { TunnelProxy } from './tunnel-proxy.ts'
+import { listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
+import { type GitBlobLocation, GitObjectReader } from './git-objects.ts'
+import { resolveRemoteRef } from './git-refs.ts'
+import type { GitEgressProxy } from './tunnel-proxy.ts'
 
 const MAX_SUBMODULES = 100
 const MAX_DEPTH = 5
 
 /** The caller closes all of these. */
-export interface GitSessionParts {
-  readonly workspace: Workspace
-  readonly proxy: TunnelProxy
-  readonly env: Environment
+export interface GitFetchSessionParts {
+  readonly workspace: TempWorkspace
+  readonly proxy: GitEgressProxy
+  readonly env: GitEnvironment
   /** By `host[:port]`, as configured. */
   readonly credentials: ReadonlyMap<string, GitCredentials>
   /** The `Authorization` header that each host accepted last. Sessions share and update it. */
   readonly acceptedAuthHeaders: Map<string, string>
-  readonly rateLimits: RateLimits
+  readonly rateLimits: HostRateLimitTracker
   /** Collects what the session opens. The caller closes it after the session. */
   readonly opened: AsyncDisposableStack
   readonly signal: AbortSignal
-  readonly limits: ModuleLimits
+  readonly limits: ModuleSizeLimits
   /** Checks a submodule before it is fetched. @throws MirrorError */
-  readonly assertAllowed: (source: GitSource) => void
+  readonly assertAllowed: (source: GitModuleSource) => void
 }
 
 /** Runs git commands that may connect to one host. */
-export interface ConnectedGit {
+export interface GitCommandRunner {
   /** A temporary directory. */
   readonly directory: string
   /**
@@ -50,20 +54,20 @@ export interface ConnectedGit {
 }
 
 /** The runner can reach whatever `env` allows. */
-export function createConnectedGit(directory: string, env: Environment, signal: AbortSignal): ConnectedGit {
-  const run: ConnectedGit['run'] = async (args, { cwd, ...options } = {}) => {
-    const context = cwd === undefined ? { cwd: directory, env } : inRepository(cwd, env)
+export function createGitCommandRunner(directory: string, env: GitEnvironment, signal: AbortSignal): GitCommandRunner {
+  const run: GitCommandRunner['run'] = async (args, { cwd, ...options } = {}) => {
+    const context = cwd === undefined ? { cwd: directory, env } : bareRepositoryContext(cwd, env)
     return String(await runGit(args, { ...context, signal, ...options }))
   }
   return { directory, run }
 }
 
 /** One fetch: a repository and its submodules. */
-export class GitSession {
-  readonly #parts: GitSessionParts
+export class GitFetchSession {
+  readonly #parts: GitFetchSessionParts
   #count = 0
 
-  constructor(parts: GitSessionParts) {
+  constructor(parts: GitFetchSessionParts) {
     this.#parts = parts
   }
 
@@ -71,59 +75,60 @@ export class GitSession {
    * Runs work of this session, and turns errors of git and of the disk into `MirrorError`.
    * @throws AttemptFailed for temporary failures; MirrorError; the reason of the signal
    */
-  async run<T>({ url }: GitSource, work: () => Promise<T>): Promise<T> {
+  async run<T>({ url }: GitModuleSource, work: () => Promise<T>): Promise<T> {
     const { workspace, proxy, rateLimits, signal } = this.#parts
     rateLimits.assertNotPaused(url)
     try {
       return await workspace.run(work)
     } catch (error) {
       signal.throwIfAborted()
-      const limitStatus = findRateLimit(error)
+      const limitStatus = findGitRateLimitStatus(error)
       if (limitStatus !== undefined) throw rateLimits.add(url, limitStatus)
-      const failure = gitError(error, url, proxy.failure)
+      const failure = translateGitError(error, url, proxy.failure)
       throw isTransient(failure) ? new AttemptFailed(failure, 'connection') : failure
     }
   }
 
   /** What the ref of a source points to now. */
-  resolve(source: GitSource): ReturnType<typeof resolveRef> {
+  resolve(source: GitModuleSource): ReturnType<typeof resolveRemoteRef> {
     const { workspace, signal } = this.#parts
-    return this.#withAccess(source, (env) => resolveRef(source, { cwd: workspace.path, env, signal }))
+    return this.#withAccess(source, (env) => resolveRemoteRef(source, { cwd: workspace.path, env, signal }))
   }
 
   /** Runs work with a git that can connect to the host of a source, in the directory of this session. */
-  async connect<T>(source: GitSource, work: (git: ConnectedGit) => Promise<T>): Promise<T> {
+  async connect<T>(source: GitModuleSource, work: (git: GitCommandRunner) => Promise<T>): Promise<T> {
     const { workspace, signal } = this.#parts
-    return await this.#withAccess(source, (env) => work(createConnectedGit(workspace.path, env, signal)))
+    return await this.#withAccess(source, (env) => work(createGitCommandRunner(workspace.path, env, signal)))
   }
 
   /** The entries of a source and of its submodules, with `prefix` before their paths. */
   async fetch(
-    source: GitSource,
+    source: GitModuleSource,
     { prefix, depth }: { prefix: string; depth: number },
-  ): Promise<{ entries: SourceEntry<GitPlace>[]; commit: string; moving: boolean }> {
+  ): Promise<{ entries: FileOrLinkEntry<GitBlobLocation>[]; commit: string; moving: boolean }> {
     const { workspace, env, opened, signal, limits } = this.#parts
     if (depth > MAX_DEPTH || this.#count > MAX_SUBMODULES)
-      throw invalidModule(`it has more than ${MAX_SUBMODULES} submodules, or they are nested too deeply`)
+      throw invalidModuleError(`it has more than ${MAX_SUBMODULES} submodules, or they are nested too deeply`)
     const gitDir = join(workspace.path, `repository-${this.#count++}`)
     await mkdir(gitDir)
     const { commit, moving } = await this.#withAccess(source, (access) =>
       fetchCommit(source, { gitDir, env: access, signal }),
     )
-    const objects = opened.use(new GitObjects({ gitDir, env, signal }))
+    const objects = opened.use(new GitObjectReader({ gitDir, env, signal }))
     const { entries: own, gitlinks } = await objects.list(commit, limits.files)
     const entries = own.map((entry) => ({ ...entry, path: prefix + entry.path }))
     const urls = gitlinks.length === 0 ? new Map<string, string>() : await objects.submoduleUrls(commit)
     for (const link of gitlinks) {
       const url = urls.get(link.path)
-      if (url === undefined) throw invalidModule(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
+      if (url === undefined)
+        throw invalidModuleError(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
       const inner = submoduleSource(url, source, link.commit)
       this.#parts.assertAllowed(inner)
       const location = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
       // Errors name the submodule's URL.
       const found = await this.run(inner, () => this.fetch(inner, location))
       for (const entry of found.entries) entries.push(entry)
-      if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
+      if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
     }
     return { entries, commit, moving }
   }
@@ -133,18 +138,21 @@ export class GitSession {
    * configured for its host. If the host rejects every form of it, or redirects to another host, they run again with
    * git's default behavior: no login until a host requests one.
    */
-  async #withAccess<T>({ url, login }: GitSource, work: (env: Environment) => Promise<T>): Promise<T> {
+  async #withAccess<T>({ url, login }: GitModuleSource, work: (env: GitEnvironment) => Promise<T>): Promise<T> {
     const { workspace, proxy, env, credentials, acceptedAuthHeaders } = this.#parts
-    const forms = login === undefined ? listAuthorizations(url.host, credentials.get(url.host)) : [formatBasic(login)]
+    const forms =
+      login === undefined ? listGitAuthHeaders(url.host, credentials.get(url.host)) : [formatBasicAuthHeader(login)]
     // Hosts lock accounts after repeated failures, so the form that worked last goes first.
     const ordered = new Set([...forms.filter((form) => form === acceptedAuthHeaders.get(url.host)), ...forms])
     for (const authorization of url.protocol === 'https:' ? ordered : []) {
       try {
-        const result = await work(await withLogin(env, { url, authorization, proxy, directory: workspace.path }))
+        const result = await work(
+          await withPreemptiveGitAuth(env, { url, authorization, proxy, directory: workspace.path }),
+        )
         if (forms.length > 1) acceptedAuthHeaders.set(url.host, authorization)
         return result
       } catch (error) {
-        if (proxy.failure !== undefined || !isAccessRefused(error)) throw error
+        if (proxy.failure !== undefined || !isGitAccessDenied(error)) throw error
       }
     }
     return await work(env)
@@ -160,10 +168,10 @@ function isTransient(error: unknown): error is MirrorError {
 }
 
 /** Relative URLs are relative to the repository's own URL, taken as a directory, with its login. */
-function submoduleSource(address: string, parent: GitSource, commit: string): GitSource {
+function submoduleSource(address: string, parent: GitModuleSource, commit: string): GitModuleSource {
   const relative = /^\.\.?\//.test(address)
   const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address
-  const source = parseRemoteSource(text.startsWith('git::') ? text : `git::${text}`)
+  const source = parseRemoteModuleSource(text.startsWith('git::') ? text : `git::${text}`)
   if (source.kind === 'git') return { ...source, ref: commit, login: relative ? parent.login : source.login }
-  throw refusedSource('git', 'the URL of a submodule is not that of a git repository')
+  throw rejectedSourceError('git', 'the URL of a submodule is not that of a git repository')
 }

@@ -3,17 +3,17 @@ import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { type Authority, authorityOf } from '../../../base/net/authority.ts'
+import { getHostPort, type HostPort } from '../../../base/net/authority.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { AddressRefused } from '../address-guard.ts'
-import { failureOf } from '../failure.ts'
-import { refused, type UrlRules } from '../url-rules.ts'
-import type { Dial } from './dial.ts'
+import { toUpstreamError } from '../failure.ts'
+import { blockedUrlError, type OutboundUrlGuard } from '../url-rules.ts'
+import type { TcpDialer } from './dial.ts'
 
-export interface TunnelProxyOptions {
+export interface GitEgressProxyOptions {
   /** Checks every host before a connection is made. */
-  readonly assertUrlAllowed: UrlRules
-  readonly dial: Dial
+  readonly assertUrlAllowed: OutboundUrlGuard
+  readonly dial: TcpDialer
   /** Limit of the bytes received over all tunnels together. */
   readonly maxBytes: number
   /** Tunnels without any data for this long are closed. */
@@ -27,24 +27,24 @@ export interface TunnelProxyOptions {
  * and open it ourselves, under the rules of the origin. A password keeps other programs on the machine out. The caller
  * disposes of the proxy, which closes all tunnels.
  */
-export class TunnelProxy implements AsyncDisposable {
-  readonly #options: TunnelProxyOptions
+export class GitEgressProxy implements AsyncDisposable {
+  readonly #options: GitEgressProxyOptions
   readonly #server: Server
   /** By the value of `Proxy-Authorization`: the only host that may be reached with it, or `any`. */
-  readonly #logins = new Map<string, Authority | 'any'>()
+  readonly #logins = new Map<string, HostPort | 'any'>()
   readonly #sockets = new Set<Duplex>()
   #received = 0
   #failure: MirrorError | undefined
 
-  private constructor(options: TunnelProxyOptions) {
+  private constructor(options: GitEgressProxyOptions) {
     this.#options = options
     this.#server = createServer((_request, response) => void response.writeHead(405).end())
     this.#server.on('connect', (request, socket, head) => void this.#connect(request, socket, head))
   }
 
   /** Listens on a free port of 127.0.0.1. */
-  static async start(options: TunnelProxyOptions): Promise<TunnelProxy> {
-    const proxy = new TunnelProxy(options)
+  static async start(options: GitEgressProxyOptions): Promise<GitEgressProxy> {
+    const proxy = new GitEgressProxy(options)
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     proxy.#server.once('error', reject)
     proxy.#server.listen(0, '127.0.0.1', resolve)
@@ -61,7 +61,7 @@ export class TunnelProxy implements AsyncDisposable {
 
   /** `user:password` for programs that may connect to the host of `url` only, because they carry its secrets. */
   credentialsFor(url: URL): string {
-    return this.#addLogin(authorityOf(url))
+    return this.#addLogin(getHostPort(url))
   }
 
   /** Why the first failed connection was rejected or closed. Git and ssh do not learn the reason. */
@@ -83,7 +83,7 @@ export class TunnelProxy implements AsyncDisposable {
     if (allowed === undefined) return void client.end('HTTP/1.1 407 Proxy Authentication Required\r\n\r\n')
     const url = URL.parse(`https://${request.url ?? ''}/`)
     if (url === null) return void client.end('HTTP/1.1 400 Bad Request\r\n\r\n')
-    if (allowed !== 'any' && allowed !== authorityOf(url)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    if (allowed !== 'any' && allowed !== getHostPort(url)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     try {
       this.#options.assertUrlAllowed(url)
       const server = await this.#options.dial(url)
@@ -128,7 +128,7 @@ export class TunnelProxy implements AsyncDisposable {
     socket.once('close', () => this.#sockets.delete(socket))
   }
 
-  #addLogin(allowed: Authority | 'any'): string {
+  #addLogin(allowed: HostPort | 'any'): string {
     const login = `terramirror:${randomBytes(24).toString('base64url')}`
     this.#logins.set(`Basic ${Buffer.from(login).toString('base64')}`, allowed)
     return login
@@ -141,7 +141,7 @@ function tooLarge(url: URL, maxBytes: number): MirrorError {
 }
 
 function toMirrorError(error: unknown, url: URL): MirrorError {
-  if (error instanceof AddressRefused) return refused(url, error.reason, error)
-  const failure = failureOf(error, { url, signal: new AbortController().signal })
+  if (error instanceof AddressRefused) return blockedUrlError(url, error.reason, error)
+  const failure = toUpstreamError(error, { url, signal: new AbortController().signal })
   return isMirrorError(failure) ? failure : failure.failure
 }

@@ -3,20 +3,20 @@ import { open } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type { ModuleLimits, ModuleRevision, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
-import { writeAll } from '../../../terraform/module-archive/spool.ts'
-import { type ArchiveDigest, findListedDigest } from '../../../terraform/protocol/module-checksum.ts'
+import type { ModuleFileTree, ModuleRevision, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
+import { type ArchiveDigest, findDigestInChecksumFile } from '../../../terraform/protocol/module-checksum.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
-import { invalid, placeOf } from '../failure.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
-import { unpackTree } from './unpacked-tree.ts'
-import type { Workspaces } from './workspace.ts'
+import { unpackModuleTree } from './unpacked-tree.ts'
+import type { TempWorkspaceFactory } from './workspace.ts'
 
-export interface HttpArchiveParts {
+export interface HttpModuleArchiveParts {
   readonly client: OriginClient
-  readonly workspaces: Workspaces
-  readonly limits: ModuleLimits
+  readonly workspaces: TempWorkspaceFactory
+  readonly limits: ModuleSizeLimits
 }
 
 const MAX_CHECKSUM_FILE_BYTES = 1_000_000
@@ -26,17 +26,17 @@ const MAX_CHECKSUM_FILE_BYTES = 1_000_000
  * disposes of the tree.
  * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openHttpArchive(
+export async function openHttpModuleArchive(
   source: HttpArchiveSource,
-  { client, workspaces, limits }: HttpArchiveParts,
+  { client, workspaces, limits }: HttpModuleArchiveParts,
   request: UpstreamRequest & { readonly trusted: boolean },
-): Promise<ModuleTree> {
+): Promise<ModuleFileTree> {
   const stripTopDirectory = source.subfolder.split('/', 1)[0] === '*'
   const fetchTo = async (path: string): Promise<ModuleRevision> => {
     const digest = await download(source, path, { client, maxBytes: limits.downloadBytes, request })
     return { kind: 'archive', digest }
   }
-  return await unpackTree(
+  return await unpackModuleTree(
     fetchTo,
     { workspaces, limits, declaredFormat: source.format, stripTopDirectory },
     request.signal,
@@ -65,7 +65,7 @@ async function download(
       hashes = startHashes(expected)
       continue
     }
-    await writeAll(file, chunk.bytes, position)
+    await writeAllBytes(file, chunk.bytes, position)
     position += chunk.bytes.length
     for (const hash of hashes) hash.update(chunk.bytes)
   }
@@ -91,12 +91,13 @@ async function findExpectedDigest(
     login: listedIn.origin === archive.origin ? login : undefined,
   })
   if (status !== 200) {
-    const fields = placeOf(listedIn)
+    const fields = toUpstreamErrorFields(listedIn)
     const message = `the checksum file of a module returned status ${status} from ${fields.upstreamUrl}`
     throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: status })
   }
-  const digest = findListedDigest(body.toString('utf8'), { listedIn, archive })
-  if (digest === undefined) throw invalid(listedIn, `it has no checksum of ${basename(archive.pathname)}`)
+  const digest = findDigestInChecksumFile(body.toString('utf8'), { listedIn, archive })
+  if (digest === undefined)
+    throw invalidUpstreamResponseError(listedIn, `it has no checksum of ${basename(archive.pathname)}`)
   return digest
 }
 

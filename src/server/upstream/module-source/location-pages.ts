@@ -1,7 +1,7 @@
 import { isMirrorError } from '../../../base/errors.ts'
-import { findPageLocation, type ModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import { findTerraformGetLocation, type ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
-import { invalid } from '../failure.ts'
+import { invalidUpstreamResponseError } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
 
@@ -14,11 +14,11 @@ const MAX_PAGE_BYTES = 1_000_000
  * treated as an archive.
  * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
  */
-export async function followLocation(
-  location: ModuleLocation,
+export async function followTerraformGetRedirects(
+  location: ModuleDownloadLocation,
   client: OriginClient,
   request: UpstreamRequest,
-): Promise<ModuleLocation> {
+): Promise<ModuleDownloadLocation> {
   let current = location
   for (let pages = 0; pages <= MAX_PAGES; pages++) {
     const { source, isArchive } = current
@@ -29,20 +29,20 @@ export async function followLocation(
     const subfolder = [next.source.subfolder, source.subfolder].filter((path) => path !== '').join('/')
     current = { ...next, source: { ...next.source, subfolder } }
   }
-  throw invalid(location.source.url, `it leads to more than ${MAX_PAGES} other pages`)
+  throw invalidUpstreamResponseError(location.source.url, `it leads to more than ${MAX_PAGES} other pages`)
 }
 
 async function fetchPageLocation(
   { url, login }: HttpArchiveSource,
   client: OriginClient,
   { signal, hops }: UpstreamRequest,
-): Promise<ModuleLocation | undefined> {
+): Promise<ModuleDownloadLocation | undefined> {
   const page = new URL(url)
   page.search += `${page.search === '' ? '' : '&'}terraform-get=1`
   try {
     const options = { signal, hops, accept: '*/*', maxBytes: MAX_PAGE_BYTES, login }
     const { status, terraformGet: header, body } = await client.fetchMetadata({ url: page, ...options })
-    return status < 300 ? findPageLocation({ url, header, body }) : undefined
+    return status < 300 ? findTerraformGetLocation({ url, header, body }) : undefined
   } catch (error) {
     // A response this large is an archive, not a page.
     if (isMirrorError(error) && error.is('UPSTREAM_TOO_LARGE')) return undefined

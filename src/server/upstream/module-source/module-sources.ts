@@ -1,26 +1,26 @@
-import type { ModuleLimits, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
-import type { ModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import type { ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import type { RemoteModuleSource } from '../../../terraform/protocol/module-source.ts'
-import type { GitRepositories } from '../git/git-repositories.ts'
+import type { GitFetcher } from '../git/git-repositories.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
-import { openHttpArchive } from './http-archive.ts'
-import { followLocation } from './location-pages.ts'
-import type { Workspaces } from './workspace.ts'
+import { openHttpModuleArchive } from './http-archive.ts'
+import { followTerraformGetRedirects } from './location-pages.ts'
+import type { TempWorkspaceFactory } from './workspace.ts'
 
 /** The caller closes all of these. */
-export interface ModuleSourcesParts {
+export interface ModuleSourceFetcherParts {
   readonly client: OriginClient
-  readonly git: GitRepositories
-  readonly workspaces: Workspaces
-  readonly limits: ModuleLimits
+  readonly git: GitFetcher
+  readonly workspaces: TempWorkspaceFactory
+  readonly limits: ModuleSizeLimits
 }
 
 /** Fetches the files of modules from where an origin says they are: git repositories and archives. */
-export class ModuleSources {
-  readonly #parts: ModuleSourcesParts
+export class ModuleSourceFetcher {
+  readonly #parts: ModuleSourceFetcherParts
 
-  constructor(parts: ModuleSourcesParts) {
+  constructor(parts: ModuleSourceFetcherParts) {
     this.#parts = parts
   }
 
@@ -28,14 +28,14 @@ export class ModuleSources {
    * Follows a location that names a page instead of the files.
    * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
    */
-  follow(location: ModuleLocation, request: UpstreamRequest): Promise<ModuleLocation> {
-    return followLocation(location, this.#parts.client, request)
+  follow(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleDownloadLocation> {
+    return followTerraformGetRedirects(location, this.#parts.client, request)
   }
 
   /** Implements `ModuleUpstream.open`. */
-  open({ source, withOriginToken }: ModuleLocation, request: UpstreamRequest): Promise<ModuleTree> {
+  open({ source, withOriginToken }: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleFileTree> {
     if (source.kind === 'git') return this.#parts.git.open(source, request.signal)
-    return openHttpArchive(source, this.#parts, { ...request, trusted: withOriginToken })
+    return openHttpModuleArchive(source, this.#parts, { ...request, trusted: withOriginToken })
   }
 
   /** Implements `ModuleUpstream.currentCommit`. */

@@ -1,9 +1,9 @@
 import { open } from 'node:fs/promises'
-import type { ModuleLimits, ModuleRevision, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
-import { writeAll } from '../../../terraform/module-archive/spool.ts'
-import { invalidModule } from '../../../terraform/module-archive/tree-layout.ts'
-import { unpackTree } from './unpacked-tree.ts'
-import type { Workspaces } from './workspace.ts'
+import type { ModuleFileTree, ModuleRevision, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
+import { invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
+import { unpackModuleTree } from './unpacked-tree.ts'
+import type { TempWorkspaceFactory } from './workspace.ts'
 
 /** A module archive that a mirror made, and the revision that its record names. */
 export interface PackedModule {
@@ -19,19 +19,19 @@ export interface PackedModule {
  */
 export async function openPackedModule(
   { bytes, revision }: PackedModule,
-  parts: { readonly workspaces: Workspaces; readonly limits: ModuleLimits },
+  parts: { readonly workspaces: TempWorkspaceFactory; readonly limits: ModuleSizeLimits },
   signal: AbortSignal,
-): Promise<ModuleTree> {
+): Promise<ModuleFileTree> {
   const writeTo = async (path: string): Promise<ModuleRevision> => {
     await using file = await open(path, 'wx', 0o600)
     let size = 0
     for await (const chunk of bytes) {
       size += chunk.length
       if (size > parts.limits.downloadBytes)
-        throw invalidModule(`it is larger than ${parts.limits.downloadBytes} bytes`)
-      await writeAll(file, chunk, size - chunk.length)
+        throw invalidModuleError(`it is larger than ${parts.limits.downloadBytes} bytes`)
+      await writeAllBytes(file, chunk, size - chunk.length)
     }
     return revision
   }
-  return await unpackTree(writeTo, { ...parts, declaredFormat: 'tar.gz', stripTopDirectory: false }, signal)
+  return await unpackModuleTree(writeTo, { ...parts, declaredFormat: 'tar.gz', stripTopDirectory: false }, signal)
 }

@@ -3,21 +3,25 @@ import { join } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import type {
   ModuleFile,
-  ModuleLimits,
+  ModuleFileTree,
   ModuleRevision,
-  ModuleTree,
+  ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
-import type { SpoolPlace } from '../../../terraform/module-archive/spool.ts'
-import { type LaidOutFile, layOutTree, type TreeLayout } from '../../../terraform/module-archive/tree-layout.ts'
-import { unpackInThread } from '../../../terraform/module-archive/unpack-thread.ts'
+import type { SpoolFileOffset } from '../../../terraform/module-archive/spool.ts'
+import {
+  type FlattenedModuleFile,
+  type FlattenedModuleTree,
+  flattenModuleTree,
+} from '../../../terraform/module-archive/tree-layout.ts'
+import { unpackModuleInWorker } from '../../../terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../terraform/protocol/module-source.ts'
-import type { Workspace, Workspaces } from './workspace.ts'
+import type { TempWorkspace, TempWorkspaceFactory } from './workspace.ts'
 
 const READ_BYTES = 256 * 1024
 
-export interface UnpackingParts {
-  readonly workspaces: Workspaces
-  readonly limits: ModuleLimits
+export interface ModuleUnpackParts {
+  readonly workspaces: TempWorkspaceFactory
+  readonly limits: ModuleSizeLimits
   /** The format according to the source. Used only if the first bytes do not identify the format. */
   readonly declaredFormat: ArchiveFormat | undefined
   /** All files are in one top directory, which is left out of their paths. */
@@ -28,37 +32,37 @@ export interface UnpackingParts {
  * Unpacks the archive that `fetchTo` writes to the given path. The caller disposes of the tree.
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `fetchTo` throws
  */
-export async function unpackTree(
+export async function unpackModuleTree(
   fetchTo: (path: string) => Promise<ModuleRevision>,
-  { workspaces, limits, declaredFormat, stripTopDirectory }: UnpackingParts,
+  { workspaces, limits, declaredFormat, stripTopDirectory }: ModuleUnpackParts,
   signal: AbortSignal,
-): Promise<ModuleTree> {
+): Promise<ModuleFileTree> {
   await using opened = new AsyncDisposableStack()
   const workspace = opened.use(await workspaces.create())
   return await workspace.run(async () => {
     const path = join(workspace.path, 'archive')
     const spoolPath = join(workspace.path, 'spool')
     const revision = await fetchTo(path)
-    const entries = await unpackInThread({ path, spoolPath, stated: declaredFormat, limits }, signal)
-    const layout = layOutTree(entries, { limits, stripTopDirectory })
+    const entries = await unpackModuleInWorker({ path, spoolPath, stated: declaredFormat, limits }, signal)
+    const layout = flattenModuleTree(entries, { limits, stripTopDirectory })
     const spool = opened.use(await open(spoolPath, 'r'))
     return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })
   })
 }
 
 interface UnpackedTreeParts {
-  readonly workspace: Workspace
+  readonly workspace: TempWorkspace
   readonly spool: FileHandle
   readonly resources: AsyncDisposableStack
 }
 
-class UnpackedTree implements ModuleTree {
+class UnpackedTree implements ModuleFileTree {
   readonly revision: ModuleRevision
   readonly files: ReadonlyMap<string, ModuleFile>
   readonly notes: readonly string[]
   readonly #parts: UnpackedTreeParts
 
-  constructor(revision: ModuleRevision, layout: TreeLayout<SpoolPlace>, parts: UnpackedTreeParts) {
+  constructor(revision: ModuleRevision, layout: FlattenedModuleTree<SpoolFileOffset>, parts: UnpackedTreeParts) {
     this.revision = revision
     this.notes = layout.notes
     this.#parts = parts
@@ -71,7 +75,7 @@ class UnpackedTree implements ModuleTree {
     await this.#parts.resources[Symbol.asyncDispose]()
   }
 
-  async *#read({ size, content }: LaidOutFile<SpoolPlace>): AsyncGenerator<Uint8Array> {
+  async *#read({ size, content }: FlattenedModuleFile<SpoolFileOffset>): AsyncGenerator<Uint8Array> {
     const { spool, workspace } = this.#parts
     for (let done = 0; done < size; ) {
       const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size - done))

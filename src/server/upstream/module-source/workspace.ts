@@ -1,5 +1,5 @@
 /** A temporary directory for the work on one module. Disposing deletes it and everything in it. */
-export interface Workspace extends AsyncDisposable {
+export interface TempWorkspace extends AsyncDisposable {
   /** Absolute. Nothing else uses this directory. */
   readonly path: string
   /**
@@ -10,7 +10,7 @@ export interface Workspace extends AsyncDisposable {
 }
 
 /** Creates temporary directories. If the process is killed, the next start deletes what is left of them. */
-export interface Workspaces {
+export interface TempWorkspaceFactory {
   /** The caller disposes of it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
-  create(): Promise<Workspace>
+  create(): Promise<TempWorkspace>
 }

@@ -3,12 +3,12 @@ import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
-import { writeAll } from '../../../terraform/module-archive/spool.ts'
+import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
 import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { DiscoveryStore } from '../discovery-memory.ts'
-import type { Workspaces } from '../module-source/workspace.ts'
-import type { ArchivePiece, ArchiveStream, UpstreamRequest, WantedArchive } from '../provider-upstream.ts'
-import { KeptArchives } from './kept-archives.ts'
+import type { DiscoveryDocumentStore } from '../discovery-memory.ts'
+import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
+import type { ArchiveChunk, ArchiveStream, UpstreamArchiveLocation, UpstreamRequest } from '../provider-upstream.ts'
+import { RecentDownloadCache } from './kept-archives.ts'
 
 const DOWNLOAD_TIMEOUT_MS = 15 * 60_000
 const MAX_CONCURRENT_DOWNLOADS = 4
@@ -23,12 +23,12 @@ const ComputedHashes = z.object({
 })
 type ComputedHashes = z.infer<typeof ComputedHashes>
 
-export interface ArchiveDigestsParts {
+export interface ArchiveDigestResolverParts {
   readonly openArchive: (url: URL, request: UpstreamRequest) => Promise<ArchiveStream>
   /** The `h1:` hashes of the zip at a path. */
   readonly hashPackage: (path: string) => Promise<readonly string[]>
-  readonly workspaces: Workspaces
-  readonly memory: DiscoveryStore
+  readonly workspaces: TempWorkspaceFactory
+  readonly memory: DiscoveryDocumentStore
   /** How many bytes of hashed archives may wait on disk for their client. */
   readonly maxKeptBytes: number
 }
@@ -37,17 +37,17 @@ export interface ArchiveDigestsParts {
  * The cache must know an archive's SHA-256 before it serves a version, but `providers mirror` writes only `h1:`. This
  * class downloads such an archive once to compute both. A download outlives the request that started it.
  */
-export class ArchiveDigests {
-  readonly #parts: ArchiveDigestsParts
+export class ArchiveDigestResolver {
+  readonly #parts: ArchiveDigestResolverParts
   readonly #running = new Map<string, Promise<ComputedHashes>>()
   /** When each running download started or last received bytes. */
   readonly #progress = new Map<string, number>()
   readonly #limit = new ConcurrencyLimit(MAX_CONCURRENT_DOWNLOADS)
-  readonly #recentDownloads: KeptArchives
+  readonly #recentDownloads: RecentDownloadCache
 
-  constructor(parts: ArchiveDigestsParts) {
+  constructor(parts: ArchiveDigestResolverParts) {
     this.#parts = parts
-    this.#recentDownloads = new KeptArchives(parts.maxKeptBytes)
+    this.#recentDownloads = new RecentDownloadCache(parts.maxKeptBytes)
   }
 
   /**
@@ -55,7 +55,7 @@ export class ArchiveDigests {
    * @throws MirrorError `UPSTREAM_*`, `STORAGE_*`
    */
   async get(
-    archive: WantedArchive,
+    archive: UpstreamArchiveLocation,
     hashes: readonly string[],
     hops: readonly string[],
   ): Promise<{ digest: Sha256; h1: string[] }> {
@@ -75,17 +75,17 @@ export class ArchiveDigests {
   }
 
   /** True if the download of an archive has received nothing for a while. */
-  isStalled(archive: WantedArchive): boolean {
+  isStalled(archive: UpstreamArchiveLocation): boolean {
     return performance.now() - (this.#progress.get(getStoreKey(archive)) ?? Number.POSITIVE_INFINITY) > STALLED_MS
   }
 
   /** True if the archive was hashed before, or did not have the expected digest. */
-  async needsComputedDigest(archive: WantedArchive): Promise<boolean> {
+  async needsComputedDigest(archive: UpstreamArchiveLocation): Promise<boolean> {
     return (await this.#parts.memory.get(getStoreKey(archive))) !== undefined
   }
 
   /** Opens an archive, from disk if it was just hashed. After a digest mismatch, the next `get` hashes it again. */
-  async open(requested: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream> {
+  async open(requested: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream> {
     const download = () => this.#parts.openArchive(new URL(requested.archiveUrl), request)
     const archive = this.#recentDownloads.open(requested.digest ?? '', download) ?? (await download())
     return {
@@ -96,7 +96,7 @@ export class ArchiveDigests {
     }
   }
 
-  async *#streamAndCheck(requested: WantedArchive, archive: ArchiveStream): AsyncGenerator<ArchivePiece> {
+  async *#streamAndCheck(requested: UpstreamArchiveLocation, archive: ArchiveStream): AsyncGenerator<ArchiveChunk> {
     let hash = createHash('sha256')
     for await (const chunk of archive) {
       hash = chunk.kind === 'restart' ? createHash('sha256') : hash.update(chunk.bytes)
@@ -105,7 +105,10 @@ export class ArchiveDigests {
     if (hash.digest('hex') !== requested.digest) await this.#parts.memory.set(getStoreKey(requested), {})
   }
 
-  async #downloadAndHash(archive: WantedArchive, hops: readonly string[]): Promise<Omit<ComputedHashes, 'stated'>> {
+  async #downloadAndHash(
+    archive: UpstreamArchiveLocation,
+    hops: readonly string[],
+  ): Promise<Omit<ComputedHashes, 'stated'>> {
     const { hashPackage, workspaces } = this.#parts
     await using resources = new AsyncDisposableStack()
     const workspace = resources.use(await workspaces.create())
@@ -117,7 +120,7 @@ export class ArchiveDigests {
   }
 
   async #download(
-    archive: WantedArchive,
+    archive: UpstreamArchiveLocation,
     path: string,
     hops: readonly string[],
   ): Promise<{ digest: string; size: number }> {
@@ -138,7 +141,7 @@ export class ArchiveDigests {
         size = 0
         continue
       }
-      await writeAll(file, chunk.bytes, size)
+      await writeAllBytes(file, chunk.bytes, size)
       hash.update(chunk.bytes)
       size += chunk.bytes.length
       this.#progress.set(key, performance.now())
@@ -151,7 +154,7 @@ export class ArchiveDigests {
  * The key omits the query, which may be a signature that changes with every response. It includes the file name,
  * because two archive URLs may differ only in their query.
  */
-function getStoreKey({ documentUrl, filename, archiveUrl }: WantedArchive): string {
+function getStoreKey({ documentUrl, filename, archiveUrl }: UpstreamArchiveLocation): string {
   const { origin, pathname } = new URL(archiveUrl)
   return `archive-digest ${documentUrl} ${filename} ${origin}${pathname}`
 }

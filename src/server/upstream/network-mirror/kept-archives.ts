@@ -1,6 +1,6 @@
 import { open } from 'node:fs/promises'
 import { LRUCache } from 'lru-cache'
-import type { ArchivePiece, ArchiveStream } from '../provider-upstream.ts'
+import type { ArchiveChunk, ArchiveStream } from '../provider-upstream.ts'
 
 const TTL_MS = 120_000
 const MAX_FILES = 64
@@ -13,7 +13,7 @@ interface CachedFile {
 }
 
 /** Archives that were just downloaded for hashing. A client is about to request one, so this saves a download. */
-export class KeptArchives {
+export class RecentDownloadCache {
   readonly #files: LRUCache<string, CachedFile>
   readonly #maxBytes: number
 
@@ -45,7 +45,7 @@ export class KeptArchives {
     digest: string,
     { path }: CachedFile,
     download: () => Promise<ArchiveStream>,
-  ): AsyncGenerator<ArchivePiece> {
+  ): AsyncGenerator<ArchiveChunk> {
     await using file = await open(path).catch(() => undefined)
     this.#files.delete(digest)
     if (file === undefined) return yield* await download()

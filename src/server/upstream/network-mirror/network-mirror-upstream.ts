@@ -1,36 +1,42 @@
-import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { goField, isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../../base/json.ts'
+import {
+  filterStringElements,
+  getFieldIgnoringCase,
+  isJsonObject,
+  type JsonObject,
+  type JsonValue,
+} from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { mirrorFileName } from '../../../terraform/protocol/mirror-folder.ts'
+import { formatProviderZipName } from '../../../terraform/protocol/mirror-folder.ts'
 import {
   assertSha256,
   type PackageHash,
   parsePackageHash,
   type Sha256,
 } from '../../../terraform/protocol/package-hash.ts'
-import { formatPlatform, type Platform, parsePlatformName } from '../../../terraform/protocol/platform.ts'
+import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
 import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
-import { invalid, placeOf } from '../failure.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type {
   ArchiveStream,
+  ProviderReleaseQuery,
   ProviderUpstream,
-  ReleaseQuery,
+  UpstreamArchiveLocation,
   UpstreamRequest,
-  WantedArchive,
 } from '../provider-upstream.ts'
-import { parseJsonResponse, statusError } from '../registry/origin-response.ts'
-import { ArchiveDigests, type ArchiveDigestsParts } from './archive-digests.ts'
+import { parseJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
+import { ArchiveDigestResolver, type ArchiveDigestResolverParts } from './archive-digests.ts'
 
 const MAX_METADATA_BYTES = 5_000_000
 /** Each platform may cost a download. */
 const MAX_PLATFORMS = 64
 
-export interface NetworkMirrorParts extends Omit<ArchiveDigestsParts, 'openArchive'> {
+export interface NetworkMirrorUpstreamParts extends Omit<ArchiveDigestResolverParts, 'openArchive'> {
   /** Ends with a slash. */
   readonly baseUrl: URL
   /** Belongs to the caller, who closes it. */
@@ -49,22 +55,25 @@ interface ListedArchive {
 
 /** An origin that speaks the provider network mirror protocol, which has hashes but no signatures. */
 export class NetworkMirrorUpstream implements ProviderUpstream {
-  readonly #parts: NetworkMirrorParts
-  readonly #digests: ArchiveDigests
+  readonly #parts: NetworkMirrorUpstreamParts
+  readonly #digests: ArchiveDigestResolver
 
-  constructor(parts: NetworkMirrorParts) {
+  constructor(parts: NetworkMirrorUpstreamParts) {
     this.#parts = parts
-    this.#digests = new ArchiveDigests({ ...parts, openArchive: (url, request) => this.#open(url, request) })
+    this.#digests = new ArchiveDigestResolver({ ...parts, openArchive: (url, request) => this.#open(url, request) })
   }
 
-  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
+  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList> {
     const { url, members } = await this.#fetch(address, 'index', 'versions', request)
     if (members === undefined) {
       const fields = { address: formatProviderAddress(address), upstreamUrl: redactUrl(url), upstreamStatus: 404 }
       const message = `the network mirror has no provider ${fields.address}: ${fields.upstreamUrl} returned 404`
       throw new MirrorError('PROVIDER_NOT_FOUND', message, fields)
     }
-    return parseProviderVersions({ versions: Object.keys(members).map((version) => ({ version })) }, placeOf(url))
+    return parseProviderVersions(
+      { versions: Object.keys(members).map((version) => ({ version })) },
+      toUpstreamErrorFields(url),
+    )
   }
 
   async details(address: ProviderAddress, version: string): Promise<JsonObject> {
@@ -73,17 +82,18 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
   }
 
   /** Always has every platform, because the version list does not show that a release has grown. */
-  async release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
+  async release(query: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease> {
     const { address, spelling } = query
     const { url, members = {} } = await this.#fetch(address, spelling, 'archives', request)
     const upstreamUrl = redactUrl(url)
     const listed = Object.entries(members).flatMap(([name, entry]) => {
-      const platform = parsePlatformName(name)
+      const platform = tryParsePlatform(name)
       return platform === undefined
         ? []
         : [{ platform, entry, documentUrl: this.#metadataUrl(address, spelling).href, base: url }]
     })
-    if (listed.length > MAX_PLATFORMS) throw invalid(url, `it lists more than ${MAX_PLATFORMS} platforms`)
+    if (listed.length > MAX_PLATFORMS)
+      throw invalidUpstreamResponseError(url, `it lists more than ${MAX_PLATFORMS} platforms`)
     if (listed.length === 0) {
       const fields = { address: formatProviderAddress(address), version: spelling, upstreamUrl }
       throw new MirrorError('VERSION_NOT_FOUND', `${upstreamUrl} lists no archive of ${fields.address}`, fields)
@@ -91,33 +101,39 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     const platforms = await Promise.all(listed.map((archive) => this.#describePlatform(archive, query, request)))
     const absent = query.platforms
       .filter((platform) => !Object.hasOwn(members, formatPlatform(platform)))
-      .map((platform): PlatformClaim => ({ kind: 'absent', platform, upstreamUrl }))
+      .map((platform): PlatformFetchResult => ({ kind: 'absent', platform, upstreamUrl }))
     return { platforms: [...platforms, ...absent], checksums: [] }
   }
 
-  openArchive(archive: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream> {
+  openArchive(archive: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream> {
     return this.#digests.open(archive, request)
   }
 
   async #describePlatform(
     archive: ListedArchive,
-    query: ReleaseQuery,
+    query: ProviderReleaseQuery,
     { hops, signal }: UpstreamRequest,
-  ): Promise<PlatformClaim> {
+  ): Promise<PlatformFetchResult> {
     const { platform, entry, documentUrl, base } = archive
-    const [link, hashes] = isJsonObject(entry) ? [goField(entry, 'url'), goField(entry, 'hashes')] : []
+    const [link, hashes] = isJsonObject(entry)
+      ? [getFieldIgnoringCase(entry, 'url'), getFieldIgnoringCase(entry, 'hashes')]
+      : []
     const url = typeof link === 'string' && link !== '' ? URL.parse(link, base.href) : null
     if (url === null || !/^https?:$/.test(url.protocol)) {
-      return toFailedPlatform(platform, base, invalid(base, `${formatPlatform(platform)} has no usable URL`))
+      return toFailedPlatform(
+        platform,
+        base,
+        invalidUpstreamResponseError(base, `${formatPlatform(platform)} has no usable URL`),
+      )
     }
-    const statedHashes = stringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
-    const filename = mirrorFileName({ address: query.address, version: assertVersion(query.spelling), platform })
+    const statedHashes = filterStringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
+    const filename = formatProviderZipName({ address: query.address, version: assertVersion(query.spelling), platform })
     const source = { filename, archiveUrl: url.href, documentUrl }
     const waiting = AbortSignal.any([query.softDeadline, signal])
     try {
       const shasum =
         (await this.#findDeclaredDigest(source, statedHashes)) ??
-        (await untilAborted(this.#computeDigest(source, statedHashes, hops), waiting))
+        (await awaitUnlessAborted(this.#computeDigest(source, statedHashes, hops), waiting))
       const document = { ...platform, filename, shasum, download_url: url.href }
       const unsigned = { protocols: [], signingKeys: [], checksums: undefined, statedHashes }
       return { kind: 'published', platform, shasum, document, ...unsigned, ...source }
@@ -126,10 +142,14 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
       if (!waiting.aborted) throw error
       if (this.#digests.isStalled(source)) {
         const message = `the download of ${redactUrl(url)} has stalled; try again later`
-        return toFailedPlatform(platform, url, new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)))
+        return toFailedPlatform(platform, url, new MirrorError('UPSTREAM_TIMEOUT', message, toUpstreamErrorFields(url)))
       }
       const message = `${redactUrl(url)} has no zh: hash, and is still being downloaded to compute one; try again shortly`
-      return { kind: 'failed', platform, error: new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)) }
+      return {
+        kind: 'failed',
+        platform,
+        error: new MirrorError('UPSTREAM_TIMEOUT', message, toUpstreamErrorFields(url)),
+      }
     }
   }
 
@@ -137,7 +157,10 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
    * Clients accept an archive that matches any of its hashes. So several `zh:` hashes do not determine the digest, and
    * a matching `h1:` overrides a wrong `zh:`.
    */
-  async #findDeclaredDigest(source: WantedArchive, hashes: readonly PackageHash[]): Promise<Sha256 | undefined> {
+  async #findDeclaredDigest(
+    source: UpstreamArchiveLocation,
+    hashes: readonly PackageHash[],
+  ): Promise<Sha256 | undefined> {
     const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
     if (only === undefined || others.length > 0) return undefined
     if (hashes.some((hash) => hash !== only) && (await this.#digests.needsComputedDigest(source))) return undefined
@@ -146,7 +169,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
 
   /** @throws MirrorError `CHECKSUM_MISMATCH` if the archive has none of the declared hashes */
   async #computeDigest(
-    source: WantedArchive & { filename: string },
+    source: UpstreamArchiveLocation & { filename: string },
     declared: readonly PackageHash[],
     hops: readonly string[],
   ): Promise<Sha256> {
@@ -184,11 +207,11 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
       trusted: true,
     })
     if (response.status === 404) return { url: response.url }
-    if (response.status !== 200) throw statusError(response, 'the network mirror returned status')
+    if (response.status !== 200) throw unexpectedStatusError(response, 'the network mirror returned status')
     const document = parseJsonResponse(response)
-    const members = isJsonObject(document) ? goField(document, key) : undefined
+    const members = isJsonObject(document) ? getFieldIgnoringCase(document, key) : undefined
     if (!isJsonObject(members))
-      throw invalid(response.url, `it is not from a network mirror: it has no object "${key}"`)
+      throw invalidUpstreamResponseError(response.url, `it is not from a network mirror: it has no object "${key}"`)
     return { url: response.url, members }
   }
 }
@@ -197,7 +220,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
  * A client needs only its own platform, so an unavailable archive is omitted. That does not apply to rate limits or to
  * this mirror's own failures, which say nothing about the archive.
  */
-function toFailedPlatform(platform: Platform, url: URL, error: MirrorError): PlatformClaim {
+function toFailedPlatform(platform: Platform, url: URL, error: MirrorError): PlatformFetchResult {
   if (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 404) {
     return { kind: 'absent', platform, upstreamUrl: redactUrl(url) }
   }

@@ -1,14 +1,19 @@
-import { isFromParent, MirrorError, NOT_FOUND } from '../../../base/errors.ts'
+import { isRejectedByParent, MirrorError, NOT_FOUND_CODES } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
-import { placeOf } from '../failure.ts'
-import type { ArchiveRequest, DocumentRequest, DocumentResponse, OriginClient } from '../http-client.ts'
-import type { Parent } from '../parent-upstream.ts'
+import { toUpstreamErrorFields } from '../failure.ts'
+import type {
+  OriginClient,
+  UpstreamArchiveRequest,
+  UpstreamMetadataRequest,
+  UpstreamMetadataResponse,
+} from '../http-client.ts'
+import type { ParentMirror } from '../parent-upstream.ts'
 import type { ArchiveStream, UpstreamRequest } from '../provider-upstream.ts'
-import type { TokenFile } from './token-file.ts'
+import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000
 /** The parent's error codes that apply equally to the sidecar's clients. */
-const NOT_FOUND_CODES = [...NOT_FOUND, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
+const PARENT_404_CODES = [...NOT_FOUND_CODES, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
 /** Matches the version list of a provider, module or program. */
 const VERSION_LIST = /\/(?:versions)?$/
 const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
@@ -18,21 +23,21 @@ const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
  * responses from those of a reverse proxy whose parent is down. Metadata requests throw `PARENT_DENIED` for a 401 or
  * 403. Version list requests throw the parent's error for a 404. See `isRejectedByParent`.
  */
-export class ParentClient implements OriginClient, Parent {
+export class ParentMirrorClient implements OriginClient, ParentMirror {
   readonly host: string
   readonly #url: string
   readonly #client: OriginClient
-  readonly #token: TokenFile | undefined
+  readonly #token: RotatingTokenFile | undefined
 
   /** `client` must send the current value of `token`. */
-  constructor(url: string, client: OriginClient, token: TokenFile | undefined) {
+  constructor(url: string, client: OriginClient, token: RotatingTokenFile | undefined) {
     this.host = new URL(url).host
     this.#url = url
     this.#client = client
     this.#token = token
   }
 
-  async fetchMetadata(request: DocumentRequest): Promise<DocumentResponse> {
+  async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
     const url = String(request.url)
     await this.refreshToken()
     // The metadata of all platforms is fetched, but only a client's own platform belongs on the parent's wanted list.
@@ -43,7 +48,7 @@ export class ParentClient implements OriginClient, Parent {
     return response
   }
 
-  async openArchive(request: ArchiveRequest): Promise<ArchiveStream> {
+  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream> {
     await this.refreshToken()
     return await this.#client.openArchive(request)
   }
@@ -56,7 +61,7 @@ export class ParentClient implements OriginClient, Parent {
 
   async assertHas(path: string, request: UpstreamRequest): Promise<void> {
     await this.get(path, request).catch((error: unknown) => {
-      if (isFromParent(error)) throw error
+      if (isRejectedByParent(error)) throw error
     })
   }
 
@@ -68,18 +73,18 @@ export class ParentClient implements OriginClient, Parent {
     return this.#client.close()
   }
 
-  #toError(response: DocumentResponse): MirrorError {
+  #toError(response: UpstreamMetadataResponse): MirrorError {
     const { status, url } = response
     const { code, text } = readError(response) ?? {}
     const detail = text === undefined ? '' : ` (${text})`
-    const upstreamFields = { ...placeOf(url), upstreamStatus: status }
+    const upstreamFields = { ...toUpstreamErrorFields(url), upstreamStatus: status }
     const fields = { ...upstreamFields, isFromParent: true }
     if (status === 401 || status === 403) {
       const advice = this.#token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
       const message = `the parent ${url.host} denied this sidecar with status ${status}${detail}; ${advice}`
       return new MirrorError('PARENT_DENIED', message, fields)
     }
-    const notFoundCode = NOT_FOUND_CODES.find((each) => each === code)
+    const notFoundCode = PARENT_404_CODES.find((each) => each === code)
     if (notFoundCode !== undefined) {
       const names = { item: url.pathname, address: url.pathname, hostname: url.host }
       return new MirrorError(notFoundCode, `the parent ${url.host} says: ${text}`, { ...fields, ...names })
@@ -90,7 +95,7 @@ export class ParentClient implements OriginClient, Parent {
 }
 
 /** Undefined unless a mirror has sent the error. */
-function readError({ body, errorCode }: DocumentResponse): { code: string; text: string } | undefined {
+function readError({ body, errorCode }: UpstreamMetadataResponse): { code: string; text: string } | undefined {
   const forGit = /^terramirror: (.+)/.exec(body.toString())?.[1]
   if (forGit !== undefined) return { code: errorCode ?? 'MODULE_NOT_FOUND', text: toLine(forGit) }
   const { code, error, request_id: id } = parseJsonObject(body) ?? {}

@@ -6,7 +6,7 @@ import type { Log } from '../../../base/log.ts'
 const KEY = 'parent.tokenFile'
 
 /** A token that another program replaces from time to time, as Kubernetes does. */
-export class TokenFile {
+export class RotatingTokenFile {
   readonly #path: string
   readonly #log: Log
   #token: string
@@ -19,8 +19,8 @@ export class TokenFile {
   }
 
   /** @throws MirrorError `CONFIGURATION` */
-  static async open(path: string, log: Log): Promise<TokenFile> {
-    return new TokenFile(path, await readToken(path), log)
+  static async open(path: string, log: Log): Promise<RotatingTokenFile> {
+    return new RotatingTokenFile(path, await readToken(path), log)
   }
 
   /** As of the last `refresh`. */

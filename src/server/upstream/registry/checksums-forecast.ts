@@ -1,11 +1,11 @@
 import { LRUCache } from 'lru-cache'
-import type { ChecksumsClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { UnverifiedChecksums } from '../../../terraform/protocol/release-claim.ts'
 
 /** An origin counts as slow if its download metadata takes longer than this. */
 const SLOW_MS = 1_500
 
 /** Where SHA256SUMS and its signature are. */
-export type ChecksumsUrls = Pick<ChecksumsClaim, 'sumsUrl' | 'signatureUrl'>
+export type ChecksumsUrls = Pick<UnverifiedChecksums, 'sumsUrl' | 'signatureUrl'>
 
 /** One version of a provider: the URL of `NAMESPACE/TYPE/`, and the version as the origin spells it. */
 interface Release {
@@ -17,7 +17,7 @@ interface Release {
  * Predicts a release's checksums URLs from other download metadata of the same provider, because these URLs usually
  * differ only in the version. The metadata and the checksums can then be fetched concurrently from a slow origin.
  */
-export class ChecksumsForecast {
+export class ChecksumsUrlPredictor {
   readonly #examples = new LRUCache<string, ChecksumsUrls & Release>({ max: 1_000 })
   /** By release. Each is called when there is a new example. */
   readonly #waiting = new Map<string, () => void>()

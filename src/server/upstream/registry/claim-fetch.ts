@@ -1,13 +1,17 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { type DownloadDocument, parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
+import { type ProviderDownloadMetadata, parseDownloadMetadata } from '../../../terraform/protocol/download-document.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
-import type { ChecksumsClaim, PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
-import type { DocumentResponse, OriginClient } from '../http-client.ts'
-import { findOriginText } from '../origin-text.ts'
-import type { ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
-import type { ChecksumsForecast, ChecksumsUrls } from './checksums-forecast.ts'
-import { parseJsonResponse, statusError } from './origin-response.ts'
+import type {
+  PlatformFetchResult,
+  UnverifiedChecksums,
+  UnverifiedRelease,
+} from '../../../terraform/protocol/release-claim.ts'
+import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
+import { extractOriginErrorMessage } from '../origin-text.ts'
+import type { ProviderReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
+import type { ChecksumsUrlPredictor, ChecksumsUrls } from './checksums-forecast.ts'
+import { parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 const MAX_METADATA_BYTES = 4_000_000
 const MAX_SUMS_BYTES = 4_000_000
@@ -32,7 +36,7 @@ interface ReleaseOrigin {
   /** URL of `NAMESPACE/TYPE/` below the origin's service. */
   readonly base: URL
   readonly request: UpstreamRequest
-  readonly predictor: ChecksumsForecast
+  readonly predictor: ChecksumsUrlPredictor
 }
 
 /**
@@ -43,7 +47,10 @@ interface ReleaseOrigin {
  * After `query.softDeadline`, one platform with its checksums is enough. Anything still missing then, or when the
  * request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
  */
-export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): Promise<ReleaseClaim> {
+export async function fetchRegistryReleaseMetadata(
+  query: ProviderReleaseQuery,
+  origin: ReleaseOrigin,
+): Promise<UnverifiedRelease> {
   using fetch = new ReleaseFetch(query, origin)
   if (query.platforms.length > 0) await fetch.requestPlatforms(query.platforms, { guessed: false })
   else await fetch.requestPlatforms(COMMON_PLATFORMS, { guessed: true })
@@ -58,20 +65,20 @@ interface ChecksumsRequests extends ChecksumsUrls {
 
 /** The state of one release while its responses arrive. */
 class ReleaseFetch implements Disposable {
-  readonly #query: ReleaseQuery
+  readonly #query: ProviderReleaseQuery
   readonly #origin: ReleaseOrigin
   readonly #signal: AbortSignal
   /** Ends the requests that are still running. */
   readonly #enough = new AbortController()
   /** By `OS_ARCH`, in the order of requests; undefined before the response, and for a 404 that needs no report. */
-  readonly #platforms = new Map<string, PlatformClaim | undefined>()
+  readonly #platforms = new Map<string, PlatformFetchResult | undefined>()
   readonly #checksumsUrls: ChecksumsUrls[] = []
   /** Has the same indexes as `#checksumsUrls`. */
-  readonly #checksums: ChecksumsClaim[] = []
+  readonly #checksums: UnverifiedChecksums[] = []
   /** Requested before any metadata arrived. Used only if the metadata has exactly these URLs. */
   #early: ChecksumsRequests | undefined
 
-  constructor(query: ReleaseQuery, origin: ReleaseOrigin) {
+  constructor(query: ProviderReleaseQuery, origin: ReleaseOrigin) {
     this.#query = query
     this.#origin = origin
     this.#signal = AbortSignal.any([origin.request.signal, this.#enough.signal])
@@ -98,7 +105,7 @@ class ReleaseFetch implements Disposable {
     await Promise.all(Array.from({ length: MAX_CONCURRENT_PLATFORMS }, requestNext))
   }
 
-  result(): ReleaseClaim {
+  result(): UnverifiedRelease {
     const platforms = [...this.#platforms.values()].filter((entry) => entry !== undefined)
     return { platforms, checksums: this.#checksums }
   }
@@ -134,7 +141,9 @@ class ReleaseFetch implements Disposable {
     if (known < 0) await this.#fetchChecksums(checksums, { sumsUrl, signatureUrl })
   }
 
-  async #fetchPlatform(platform: Platform): Promise<Exclude<PlatformClaim, { kind: 'published' }> | DownloadDocument> {
+  async #fetchPlatform(
+    platform: Platform,
+  ): Promise<Exclude<PlatformFetchResult, { kind: 'published' }> | ProviderDownloadMetadata> {
     const { client, base, request } = this.#origin
     const url = new URL(`${encodeVersion(this.#query.spelling)}/download/${platform.os}/${platform.arch}`, base)
     try {
@@ -147,8 +156,8 @@ class ReleaseFetch implements Disposable {
       })
       if (response.status === 404) return absent(platform, response)
       if (response.status !== 200)
-        throw statusError(response, `the download metadata of ${formatPlatform(platform)} returned status`)
-      return parseDownloadDocument(parseJsonResponse(response), { documentUrl: response.url.href, platform })
+        throw unexpectedStatusError(response, `the download metadata of ${formatPlatform(platform)} returned status`)
+      return parseDownloadMetadata(parseJsonResponse(response), { documentUrl: response.url.href, platform })
     } catch (error) {
       return { kind: 'failed', platform, error: this.#toMirrorError(error, url) }
     }
@@ -183,7 +192,7 @@ class ReleaseFetch implements Disposable {
   #endIfEnough(): void {
     const { softDeadline } = this.#query
     if (!softDeadline.aborted) return
-    const isComplete = (entry: PlatformClaim | undefined): boolean =>
+    const isComplete = (entry: PlatformFetchResult | undefined): boolean =>
       entry?.kind === 'published' && (entry.checksums === undefined || this.#checksums[entry.checksums] !== undefined)
     if ([...this.#platforms.values()].some(isComplete)) this.#enough.abort(softDeadline.reason)
   }
@@ -208,7 +217,7 @@ class ReleaseFetch implements Disposable {
         accept: '*/*',
         maxBytes,
       })
-      return response.status === 200 ? response.body : statusError(response, what)
+      return response.status === 200 ? response.body : unexpectedStatusError(response, what)
     } catch (error) {
       return this.#toMirrorError(error, url)
     }
@@ -242,8 +251,8 @@ function isSamePair(a: ChecksumsUrls, b: ChecksumsUrls): boolean {
   return a.sumsUrl === b.sumsUrl && a.signatureUrl === b.signatureUrl
 }
 
-function absent(platform: Platform, response: DocumentResponse): PlatformClaim & { kind: 'absent' } {
-  const detail = findOriginText(response.body, 'json')
+function absent(platform: Platform, response: UpstreamMetadataResponse): PlatformFetchResult & { kind: 'absent' } {
+  const detail = extractOriginErrorMessage(response.body, 'json')
   return { kind: 'absent', platform, upstreamUrl: redactUrl(response.url), ...(detail === undefined ? {} : { detail }) }
 }
 

@@ -1,5 +1,5 @@
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { Discovery } from '../discovery.ts'
+import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
 
 /** How long the first discovery of an origin may take before its result is guessed. */
@@ -11,8 +11,8 @@ const GUESS_AFTER_MS = 250
  * exactly this URL.
  * @throws the same errors as `ServiceDiscoveryClient.serviceBase`, and those of `send`
  */
-export async function askProviderService<T>(
-  { hostname, discovery }: { readonly hostname: Hostname; readonly discovery: Discovery },
+export async function withProviderServiceUrl<T>(
+  { hostname, discovery }: { readonly hostname: Hostname; readonly discovery: ServiceDiscoveryClient },
   request: UpstreamRequest,
   send: (service: URL, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {

@@ -2,8 +2,8 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { measureJson } from '../../../terraform/protocol/json-size.ts'
-import type { DocumentResponse } from '../http-client.ts'
-import { findOriginText } from '../origin-text.ts'
+import type { UpstreamMetadataResponse } from '../http-client.ts'
+import { extractOriginErrorMessage } from '../origin-text.ts'
 
 /** Real responses have at most six levels. Much deeper JSON can be parsed, but serializing it overflows the stack. */
 const MAX_NESTING = 100
@@ -14,15 +14,16 @@ const MAX_VALUES = 1_000_000
  * Parses a registry's response. Like the clients, it accepts any media type, and reads only the first object or array.
  * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
  */
-export function parseJsonResponse(response: DocumentResponse): JsonValue {
+export function parseJsonResponse(response: UpstreamMetadataResponse): JsonValue {
   const text = response.body.toString('utf8')
   const { end, depth, values } = measureJson(text)
-  if (depth > MAX_NESTING) throw invalidResponse(response, `JSON that nests deeper than ${MAX_NESTING} levels`)
-  if (values > MAX_VALUES) throw invalidResponse(response, `JSON with more than ${MAX_VALUES} values`)
+  if (depth > MAX_NESTING)
+    throw invalidRegistryResponseError(response, `JSON that nests deeper than ${MAX_NESTING} levels`)
+  if (values > MAX_VALUES) throw invalidRegistryResponseError(response, `JSON with more than ${MAX_VALUES} values`)
   try {
     return JSON.parse(text.slice(0, end))
   } catch (error) {
-    throw invalidResponse(
+    throw invalidRegistryResponseError(
       response,
       response.mediaType === 'text/html' ? 'a web page' : 'something that is not JSON',
       error,
@@ -31,7 +32,11 @@ export function parseJsonResponse(response: DocumentResponse): JsonValue {
 }
 
 /** The error for a response that is not what the protocol says. `found` names what it is instead. */
-export function invalidResponse(response: DocumentResponse, found: string, cause?: unknown): MirrorError {
+export function invalidRegistryResponseError(
+  response: UpstreamMetadataResponse,
+  found: string,
+  cause?: unknown,
+): MirrorError {
   const upstreamUrl = redactUrl(response.url)
   const reason = `expected JSON, found ${found} (${response.mediaType === '' ? 'no media type' : response.mediaType})`
   const message = `${upstreamUrl} is not a valid provider registry response: ${reason}`
@@ -42,13 +47,13 @@ export function invalidResponse(response: DocumentResponse, found: string, cause
  * The error for a status that means neither success nor "not found". `what` describes the request, and `ifDenied` is
  * the advice for a 401 or 403.
  */
-export function statusError(
-  response: DocumentResponse,
+export function unexpectedStatusError(
+  response: UpstreamMetadataResponse,
   what: string,
   ifDenied = 'set or check the token of this origin',
 ): MirrorError<'UPSTREAM_STATUS'> {
   const upstreamUrl = redactUrl(response.url)
-  const detail = findOriginText(response.body, 'json')
+  const detail = extractOriginErrorMessage(response.body, 'json')
   const quotedDetail = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
   const hint = [401, 403].includes(response.status) ? `; ${ifDenied}` : ''
   const message = `${what} ${response.status} from ${upstreamUrl}${quotedDetail}${hint}`

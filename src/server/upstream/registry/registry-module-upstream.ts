@@ -2,15 +2,15 @@ import { MirrorError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import { type ModuleLocation, parseModuleLocation } from '../../../terraform/protocol/module-location.ts'
-import { type ModuleVersions, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'
+import { type ModuleDownloadLocation, parseModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import { type ModuleVersionList, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
-import type { Discovery } from '../discovery.ts'
-import type { DocumentRequest, DocumentResponse, OriginClient } from '../http-client.ts'
-import type { ModuleSources } from '../module-source/module-sources.ts'
-import type { ModuleTree, ModuleUpstream } from '../module-upstream.ts'
+import type { ServiceDiscoveryClient } from '../discovery.ts'
+import type { OriginClient, UpstreamMetadataRequest, UpstreamMetadataResponse } from '../http-client.ts'
+import type { ModuleSourceFetcher } from '../module-source/module-sources.ts'
+import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
-import { invalidResponse, parseJsonResponse, statusError } from './origin-response.ts'
+import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 /** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */
 const VERSIONS_LIMITS = { maxBytes: 64_000_000, outlineDepth: 5 }
@@ -20,8 +20,8 @@ const DOWNLOAD_LIMITS = { maxBytes: 100_000 }
 /** The caller closes client and sources. */
 export interface RegistryModuleUpstreamOptions {
   readonly client: OriginClient
-  readonly discovery: Discovery
-  readonly sources: Pick<ModuleSources, 'open' | 'follow' | 'currentCommit'>
+  readonly discovery: ServiceDiscoveryClient
+  readonly sources: Pick<ModuleSourceFetcher, 'open' | 'follow' | 'currentCommit'>
 }
 
 /** An origin that speaks the module registry protocol. */
@@ -32,11 +32,12 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     this.#options = options
   }
 
-  async versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersions> {
+  async versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersionList> {
     const response = await this.#fetch(address, 'versions', request, VERSIONS_LIMITS)
     const name = formatModuleAddress(address)
     if (response.status === 404) throw notFound(address, response)
-    if (response.status !== 200) throw statusError(response, `the list of versions of ${name} returned status`)
+    if (response.status !== 200)
+      throw unexpectedStatusError(response, `the list of versions of ${name} returned status`)
     return parseModuleVersions(parseJsonResponse(response), {
       host: response.url.host,
       upstreamUrl: redactUrl(response.url),
@@ -50,13 +51,14 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     })
     const name = formatModuleAddress(address)
     if (response.status === 404) throw versionNotFound(name, spelling, response)
-    if (response.status !== 200) throw statusError(response, `the details of ${name} ${spelling} returned status`)
+    if (response.status !== 200)
+      throw unexpectedStatusError(response, `the details of ${name} ${spelling} returned status`)
     const details = parseJsonResponse(response)
-    if (!isJsonObject(details)) throw invalidResponse(response, 'no object')
+    if (!isJsonObject(details)) throw invalidRegistryResponseError(response, 'no object')
     return details
   }
 
-  async locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleLocation> {
+  async locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleDownloadLocation> {
     let path = `${encodeURIComponent(spelling)}/download`
     let response = await this.#fetch(address, path, request, DOWNLOAD_LIMITS)
     // Clients request the canonical version, unescaped. Some registries list `v1.0` but know only that path.
@@ -69,18 +71,18 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     const name = formatModuleAddress(address)
     if (status === 404) throw versionNotFound(name, spelling, response)
     if (status !== 200 && status !== 204)
-      throw statusError(response, `the location of ${name} ${spelling} returned status`)
+      throw unexpectedStatusError(response, `the location of ${name} ${spelling} returned status`)
     // Clients resolve relative locations against the URL they requested, not the one it redirected to.
     const endpoint = new URL(path, await this.#moduleBase(address, request))
     const location = parseModuleLocation({ status, header, body, endpoint })
     return await this.#options.sources.follow(location, request)
   }
 
-  open(location: ModuleLocation, request: UpstreamRequest): Promise<ModuleTree> {
+  open(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleFileTree> {
     return this.#options.sources.open(location, request)
   }
 
-  currentCommit({ source }: ModuleLocation, request: UpstreamRequest): Promise<string | undefined> {
+  currentCommit({ source }: ModuleDownloadLocation, request: UpstreamRequest): Promise<string | undefined> {
     return this.#options.sources.currentCommit(source, request)
   }
 
@@ -88,8 +90,8 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     address: ModuleAddress,
     path: string,
     request: UpstreamRequest,
-    limits: Pick<DocumentRequest, 'maxBytes' | 'outlineDepth'>,
-  ): Promise<DocumentResponse> {
+    limits: Pick<UpstreamMetadataRequest, 'maxBytes' | 'outlineDepth'>,
+  ): Promise<UpstreamMetadataResponse> {
     const { signal, hops, memory } = request
     const url = new URL(path, await this.#moduleBase(address, request))
     return await this.#options.client.fetchMetadata({ url, signal, hops, memory, ...limits, trusted: true })
@@ -102,7 +104,10 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   }
 }
 
-function notFound({ hostname, ...rest }: ModuleAddress, response: DocumentResponse): MirrorError<'MODULE_NOT_FOUND'> {
+function notFound(
+  { hostname, ...rest }: ModuleAddress,
+  response: UpstreamMetadataResponse,
+): MirrorError<'MODULE_NOT_FOUND'> {
   const address = formatModuleAddress({ hostname, ...rest })
   const upstreamUrl = redactUrl(response.url)
   const message = `${hostname} has no module ${address.slice(hostname.length + 1)}: ${upstreamUrl} returned 404`
@@ -112,7 +117,7 @@ function notFound({ hostname, ...rest }: ModuleAddress, response: DocumentRespon
 function versionNotFound(
   address: string,
   version: string,
-  response: DocumentResponse,
+  response: UpstreamMetadataResponse,
 ): MirrorError<'VERSION_NOT_FOUND'> {
   const upstreamUrl = redactUrl(response.url)
   const message = `${address} has no version ${version}: ${upstreamUrl} returned 404`

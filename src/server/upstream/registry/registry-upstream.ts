@@ -3,22 +3,22 @@ import { isJsonObject, type JsonObject } from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatform, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
-import type { Discovery } from '../discovery.ts'
-import type { DocumentResponse, OriginClient } from '../http-client.ts'
-import type { ArchiveStream, ProviderUpstream, ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
-import { ChecksumsForecast } from './checksums-forecast.ts'
-import { fetchRelease } from './claim-fetch.ts'
-import { askProviderService } from './early-request.ts'
-import { invalidResponse, parseJsonResponse, statusError } from './origin-response.ts'
+import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import type { PublishedPlatform, UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
+import type { ServiceDiscoveryClient } from '../discovery.ts'
+import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
+import type { ArchiveStream, ProviderReleaseQuery, ProviderUpstream, UpstreamRequest } from '../provider-upstream.ts'
+import { ChecksumsUrlPredictor } from './checksums-forecast.ts'
+import { fetchRegistryReleaseMetadata } from './claim-fetch.ts'
+import { withProviderServiceUrl } from './early-request.ts'
+import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
-export interface RegistryUpstreamOptions {
+export interface RegistryProviderUpstreamOptions {
   /** The origin's host as in provider addresses. */
   readonly hostname: Hostname
   /** Belongs to the caller, who closes it. */
   readonly client: OriginClient
-  readonly discovery: Discovery
+  readonly discovery: ServiceDiscoveryClient
   /** Limit of one archive in bytes. */
   readonly maxArchiveBytes: number
 }
@@ -26,20 +26,20 @@ export interface RegistryUpstreamOptions {
 const MAX_METADATA_BYTES = 5_000_000
 
 /** An origin that speaks the provider registry protocol. */
-export class RegistryUpstream implements ProviderUpstream {
-  readonly #options: RegistryUpstreamOptions
-  readonly #predictor = new ChecksumsForecast()
+export class RegistryProviderUpstream implements ProviderUpstream {
+  readonly #options: RegistryProviderUpstreamOptions
+  readonly #predictor = new ChecksumsUrlPredictor()
 
-  constructor(options: RegistryUpstreamOptions) {
+  constructor(options: RegistryProviderUpstreamOptions) {
     this.#options = options
   }
 
-  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
+  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList> {
     const response = await this.#fetch('versions', address, request)
     const upstreamUrl = redactUrl(response.url)
     if (response.status === 404) throw this.#notFound(address, upstreamUrl)
     if (response.status !== 200)
-      throw statusError(response, `the list of versions of ${formatProviderAddress(address)} returned status`)
+      throw unexpectedStatusError(response, `the list of versions of ${formatProviderAddress(address)} returned status`)
     return parseProviderVersions(parseJsonResponse(response), { host: response.url.host, upstreamUrl })
   }
 
@@ -52,17 +52,18 @@ export class RegistryUpstream implements ProviderUpstream {
       const fields = { address: name, version: spelling, upstreamUrl, upstreamStatus: 404 }
       throw new MirrorError('VERSION_NOT_FOUND', message, fields)
     }
-    if (response.status !== 200) throw statusError(response, `the details of ${name} ${spelling} returned status`)
+    if (response.status !== 200)
+      throw unexpectedStatusError(response, `the details of ${name} ${spelling} returned status`)
     const details = parseJsonResponse(response)
-    if (!isJsonObject(details)) throw invalidResponse(response, 'no object')
+    if (!isJsonObject(details)) throw invalidRegistryResponseError(response, 'no object')
     return details
   }
 
-  async release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
+  async release(query: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease> {
     const { client, discovery } = this.#options
     const { url } = await discovery.serviceBase('providers.v1', request)
     const base = providerBase(query.address, url)
-    return await fetchRelease(query, { client, base, request, predictor: this.#predictor })
+    return await fetchRegistryReleaseMetadata(query, { client, base, request, predictor: this.#predictor })
   }
 
   openArchive(published: Pick<PublishedPlatform, 'archiveUrl'>, request: UpstreamRequest): Promise<ArchiveStream> {
@@ -75,8 +76,8 @@ export class RegistryUpstream implements ProviderUpstream {
   }
 
   /** Fetches metadata by its path below `NAMESPACE/TYPE/`. */
-  async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<DocumentResponse> {
-    return await askProviderService(this.#options, request, (service, signal) =>
+  async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<UpstreamMetadataResponse> {
+    return await withProviderServiceUrl(this.#options, request, (service, signal) =>
       this.#options.client.fetchMetadata({
         url: new URL(path, providerBase(address, service)),
         signal,

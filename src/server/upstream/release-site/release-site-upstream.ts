@@ -1,31 +1,31 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonObject } from '../../../base/json.ts'
-import type { BasicLogin } from '../../../base/net/basic-login.ts'
+import type { BasicAuthLogin } from '../../../base/net/basic-login.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../terraform/protocol/download-document.ts'
 import {
-  checksumsName,
   FIRST_SIGNED_TERRAGRUNT,
   findArchivePlatform,
-  type Program,
+  type MirroredProgram,
   parseVersionsPage,
-  releaseDirectory,
+  programChecksumsName,
+  programReleaseDirectory,
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { ProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { ProviderVersionList } from '../../../terraform/protocol/provider-versions.ts'
+import type { UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
 import { assertVersion, compareVersions, sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
-import type { DocumentResponse, OriginClient } from '../http-client.ts'
+import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import type {
   ArchiveStream,
+  ProviderReleaseQuery,
   ProviderUpstream,
-  ReleaseQuery,
+  UpstreamArchiveLocation,
   UpstreamRequest,
-  WantedArchive,
 } from '../provider-upstream.ts'
-import { statusError } from '../registry/origin-response.ts'
-import { MAKERS_LISTS, type VersionSource } from './version-sources.ts'
+import { unexpectedStatusError } from '../registry/origin-response.ts'
+import { type ProgramVersionListSource, VENDOR_VERSION_LISTS } from './version-sources.ts'
 
 const MAX_LIST_BYTES = 16_000_000
 const MAX_FILE_BYTES = 256_000
@@ -35,14 +35,14 @@ const MAX_FILE_BYTES = 256_000
  */
 const FIRST_WITH_CURRENT_KEY = assertVersion('0.15.1')
 
-export interface ReleaseSiteOptions {
-  readonly program: Program
+export interface ReleaseSiteUpstreamOptions {
+  readonly program: MirroredProgram
   /** Replaces the vendor's site. It must have the same files, and a page that links to the versions. Ends with `/`. */
   readonly url: string | undefined
   /** Belongs to the caller, who closes it. */
   readonly client: OriginClient
   /** Used if the version list comes from the vendor's git host, which allows anonymous clients far fewer requests. */
-  readonly gitLogin?: BasicLogin | undefined
+  readonly gitLogin?: BasicAuthLogin | undefined
   readonly maxArchiveBytes: number
 }
 
@@ -51,15 +51,15 @@ export interface ReleaseSiteOptions {
  * has its own.
  */
 export class ReleaseSiteUpstream implements ProviderUpstream {
-  readonly #options: ReleaseSiteOptions
+  readonly #options: ReleaseSiteUpstreamOptions
 
-  constructor(options: ReleaseSiteOptions) {
+  constructor(options: ReleaseSiteUpstreamOptions) {
     this.#options = options
   }
 
-  async versions(_: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
+  async versions(_: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList> {
     const { program, url } = this.#options
-    const list = url === undefined ? MAKERS_LISTS[program.name] : { url, parse: parseVersionsPage }
+    const list = url === undefined ? VENDOR_VERSION_LISTS[program.name] : { url, parse: parseVersionsPage }
     const response = await this.#fetchList(list, request)
     if (response.status !== 200)
       throw this.#statusError(response, `the list of versions of ${program.name} returned status`)
@@ -86,7 +86,7 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
    * Returns every platform in SHA256SUMS, whichever were requested.
    * @throws MirrorError `VERSION_NOT_FOUND`, `CHECKSUMS_INVALID`, `SIGNATURE_MISSING`, `UPSTREAM_*`
    */
-  async release({ spelling: version }: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
+  async release({ spelling: version }: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease> {
     const { program } = this.#options
     const name = `${program.name} ${version}`
     const sumsUrl = this.#sumsUrl(version)
@@ -112,7 +112,7 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
       if (platform === undefined) return []
       // Records, exports and fleets keep a release in the form of the registry protocol.
       const document = { filename, download_url: filename, shasums_url: sumsUrl, shasums_signature_url: signatureUrl }
-      return { ...parseDownloadDocument(document, { documentUrl: sumsUrl, platform }), checksums: 0 }
+      return { ...parseDownloadMetadata(document, { documentUrl: sumsUrl, platform }), checksums: 0 }
     })
     if (platforms.length === 0) {
       const reason = `it names no archive of ${name}`
@@ -121,11 +121,14 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     return { platforms, checksums: [{ sumsUrl, signatureUrl, sums: sums.body, signature: signature.body }] }
   }
 
-  openArchive({ archiveUrl: url }: WantedArchive, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
+  openArchive({ archiveUrl: url }: UpstreamArchiveLocation, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
     return this.#options.client.openArchive({ url, signal, hops, maxBytes: this.#options.maxArchiveBytes })
   }
 
-  async #fetchList({ url, isGit }: VersionSource, request: UpstreamRequest): Promise<DocumentResponse> {
+  async #fetchList(
+    { url, isGit }: ProgramVersionListSource,
+    request: UpstreamRequest,
+  ): Promise<UpstreamMetadataResponse> {
     const { client, gitLogin } = this.#options
     const anonymous = { ...request, url, accept: '*/*', maxBytes: MAX_LIST_BYTES }
     const first = isGit && gitLogin && (await client.fetchMetadata({ ...anonymous, login: gitLogin }))
@@ -133,13 +136,13 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     return first?.status === 200 ? first : await client.fetchMetadata(anonymous)
   }
 
-  #statusError(response: DocumentResponse, what: string): MirrorError {
+  #statusError(response: UpstreamMetadataResponse, what: string): MirrorError {
     const { program, url } = this.#options
     const ifDenied =
       url === undefined
         ? `check that no firewall or region block keeps the mirror from this site, or set programs.${program.name}.url`
         : `check the mirror's credentials for ${new URL(url).host}`
-    return statusError(response, what, ifDenied)
+    return unexpectedStatusError(response, what, ifDenied)
   }
 
   async #fetchSignature(version: string, request: UpstreamRequest) {
@@ -153,12 +156,12 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     return first?.signature.status === 200 ? first : await fetch(usual)
   }
 
-  #fetch(url: string, { signal, hops }: UpstreamRequest): Promise<DocumentResponse> {
+  #fetch(url: string, { signal, hops }: UpstreamRequest): Promise<UpstreamMetadataResponse> {
     return this.#options.client.fetchMetadata({ url, signal, hops, accept: '*/*', maxBytes: MAX_FILE_BYTES })
   }
 
   #sumsUrl(version: string): string {
     const { program, url = `https://${program.site}` } = this.#options
-    return url + releaseDirectory(program, version) + checksumsName(program, version)
+    return url + programReleaseDirectory(program, version) + programChecksumsName(program, version)
   }
 }

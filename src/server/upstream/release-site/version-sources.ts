@@ -1,7 +1,7 @@
 import { isJsonObject, parseJsonObject } from '../../../base/json.ts'
 import {
   FIRST_SIGNED_TERRAGRUNT,
-  PROGRAMS,
+  MIRRORED_PROGRAMS,
   type ProgramName,
   parseExactVersion,
   parseVersionsPage,
@@ -9,15 +9,15 @@ import {
 import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 
 /** The URL that lists the versions of a program, and how to parse its response. */
-export interface VersionSource {
+export interface ProgramVersionListSource {
   readonly url: string
   readonly isGit?: true
   readonly parse: (text: string) => Version[]
 }
 
 /** GitHub's API is avoided, because its rate limit is shared by everyone behind the same address. */
-export const MAKERS_LISTS: Readonly<Record<ProgramName, VersionSource>> = {
-  terraform: { url: `https://${PROGRAMS.terraform.site}`, parse: parseVersionsPage },
+export const VENDOR_VERSION_LISTS: Readonly<Record<ProgramName, ProgramVersionListSource>> = {
+  terraform: { url: `https://${MIRRORED_PROGRAMS.terraform.site}`, parse: parseVersionsPage },
   tofu: {
     url: 'https://get.opentofu.org/tofu/api.json',
     parse(text) {

@@ -5,46 +5,60 @@ import { MirrorError } from '../../../base/errors.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import { invalid, placeOf } from '../failure.ts'
-import type { GitRepositories } from '../git/git-repositories.ts'
-import type { Workspaces } from '../module-source/workspace.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../failure.ts'
+import type { GitFetcher } from '../git/git-repositories.ts'
+import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
 import type {
-  CheckOptions,
   CommitTree,
-  CreatedBundle,
-  ExportedRefs,
-  FoundRef,
-  IncomingBundle,
-  RepositoryCopies,
-  StoredCopy,
-  UpdatedCopy,
-  UpdateOptions,
+  GitRefLookupResult,
+  GitRepositoryStore,
+  IncomingGitBundle,
+  PinnedRefsForExport,
+  RepositoryIntegrityCheckOptions,
+  RepositoryUpdateOptions,
+  RepositoryUpdateResult,
+  StoredGitRepository,
+  TemporaryGitBundle,
   UploadPackRequest,
 } from '../repository-copies.ts'
-import { createBundle, unpackBundle, withBundleErrors, withNewerRefs } from './bundles.ts'
+import { createGitBundle, mergeBundleAndLocalRefs, translateGitBundleErrors, unpackGitBundle } from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
-import { CopyCleanup } from './copy-cleanup.ts'
-import { cloneCopy, type Remote, updateCopy } from './copy-update.ts'
-import { DamageChecks, dropCopy, hasAllObjects, inodeOf } from './damage-checks.ts'
-import { findObjects, listRefs, localGit, readHead, readRefs, succeeds } from './local-git.ts'
-import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
-import { RecentResponses } from './recent-responses.ts'
-import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
-import { isOlderThanCopy, writeRefsDate } from './refs-date.ts'
-import { resolveRef } from './resolve-ref.ts'
-import { answerUploadPack } from './upload-pack.ts'
-import { fetchWanted, type Wanted } from './wanted-commits.ts'
+import { BareRepositoryCleaner } from './copy-cleanup.ts'
+import { cloneBareRepository, type GitRemote, updateBareRepository } from './copy-update.ts'
+import {
+  hasAllGitObjects,
+  invalidateBareRepository,
+  RepositoryDamageChecker,
+  readInodeNumber,
+} from './damage-checks.ts'
+import {
+  createLocalGitRunner,
+  findExistingGitObjects,
+  gitCommandSucceeds,
+  readBranchesAndTags,
+  readDefaultBranch,
+  runGitShowRef,
+} from './local-git.ts'
+import { listOriginRefs, repositoryToGitSource, rethrow404AsModuleNotFound } from './origin-refs.ts'
+import { UploadPackResponseCache } from './recent-responses.ts'
+import { mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs, parseRetainedCommitRefs } from './refs.ts'
+import { isBundleOlderThanRepository, writeRefsSeenAt } from './refs-date.ts'
+import { resolveLocalGitRef } from './resolve-ref.ts'
+import { runGitUploadPack } from './upload-pack.ts'
+import { fetchOffBranchCommits, type OffBranchFetchOptions } from './wanted-commits.ts'
 
-export interface BareCopiesParts {
+export interface BareRepositoryStoreParts {
   /** The directory of all copies. */
   readonly directory: string
-  readonly workspaces: Workspaces
+  readonly workspaces: TempWorkspaceFactory
   /** The size limit of a bundle. */
   readonly maxBytes: Reloadable<number>
   /** The fetcher that applies a host's connection rules. */
-  readonly getGitFetcher: (host: string) => GitRepositories
+  readonly getGitFetcher: (host: string) => GitFetcher
   /** The URL below which a host has its repositories, and which commits may be requested from it. */
-  readonly getHostSettings: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
+  readonly getHostSettings: (
+    host: string,
+  ) => { readonly base: string } & Pick<OffBranchFetchOptions, 'allowsUnlisted' | 'isMirror'>
   /** Whether every client that may have a repository may also have the one that it was renamed to. */
   readonly mayFollowRename: (from: RepositoryAddress, to: RepositoryAddress) => boolean
   /** The commits that pin sets record. */
@@ -58,21 +72,21 @@ export interface BareCopiesParts {
 const REQUIRED_DIRECTORIES = ['refs', 'objects', 'objects/pack']
 
 /** Bare repositories below one directory: `github.com/acme/net.git`. */
-export class BareCopies implements RepositoryCopies {
-  readonly #parts: BareCopiesParts
-  readonly #responses = new RecentResponses()
-  readonly #cleanup = new CopyCleanup()
-  readonly #checks = new DamageChecks()
+export class BareRepositoryStore implements GitRepositoryStore {
+  readonly #parts: BareRepositoryStoreParts
+  readonly #responses = new UploadPackResponseCache()
+  readonly #cleanup = new BareRepositoryCleaner()
+  readonly #checks = new RepositoryDamageChecker()
   /** Commits that an origin did not have, so that not every update requests them again. */
   readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: 60 * 60_000 })
   /** Copies whose required directories were recently ensured. */
   readonly #completed = new LRUCache<string, true>({ max: 10_000, ttl: 60_000 })
 
-  constructor(parts: BareCopiesParts) {
+  constructor(parts: BareRepositoryStoreParts) {
     this.#parts = parts
   }
 
-  async *list(): AsyncIterable<StoredCopy> {
+  async *list(): AsyncIterable<StoredGitRepository> {
     const { directory } = this.#parts
     for (const path of await findRepositories(directory)) {
       const [host = '', ...segments] = path.split(sep)
@@ -82,7 +96,7 @@ export class BareCopies implements RepositoryCopies {
     }
   }
 
-  async touch(address: RepositoryAddress): Promise<StoredCopy | undefined> {
+  async touch(address: RepositoryAddress): Promise<StoredGitRepository | undefined> {
     if (!(await this.has(address))) return undefined
     const now = new Date()
     await utimes(join(this.#getDirectory(address), 'HEAD'), now, now)
@@ -99,7 +113,7 @@ export class BareCopies implements RepositoryCopies {
 
   async has(address: RepositoryAddress): Promise<boolean> {
     const copy = this.#getDirectory(address)
-    if ((await inodeOf(join(copy, 'HEAD'))) === undefined) return false
+    if ((await readInodeNumber(join(copy, 'HEAD'))) === undefined) return false
     if (!this.#completed.has(copy)) {
       // Not recursive, which would bring back a copy that was just deleted.
       for (const name of REQUIRED_DIRECTORIES) await mkdir(join(copy, name)).catch(() => undefined)
@@ -108,7 +122,7 @@ export class BareCopies implements RepositoryCopies {
     return true
   }
 
-  async update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy> {
+  async update(address: RepositoryAddress, options: RepositoryUpdateOptions): Promise<RepositoryUpdateResult> {
     const { getGitFetcher, getHostSettings, mayFollowRename, getPinnedCommits } = this.#parts
     const { base, ...rules } = getHostSettings(address.host)
     const { wanted = [], signal } = options
@@ -116,58 +130,62 @@ export class BareCopies implements RepositoryCopies {
     const lost = this.#lost.get(copy) ?? new Set()
     this.#lost.set(copy, lost, { noUpdateTTL: true })
     return await getGitFetcher(address.host)
-      .connect(sourceOf(address, base), signal, async (git) => {
+      .connect(repositoryToGitSource(address, base), signal, async (git) => {
         const seenAt = Date.now()
-        const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollowRename })
+        const { url, listing } = await listOriginRefs(git, address, { ...options, base, mayFollowRename })
         // Git takes some error pages with status 200 for an empty repository.
-        if (listing === '' && (await this.has(address)) && (await listRefs(git, copy)) !== '')
-          throw invalid(
+        if (listing === '' && (await this.has(address)) && (await runGitShowRef(git, copy)) !== '')
+          throw invalidUpstreamResponseError(
             url,
             'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
           )
-        const remote = { git, url, lost, refs: parseRefs(listing), pinned: getPinnedCommits(address) }
+        const remote = { git, url, lost, refs: parseBranchesAndTags(listing), pinned: getPinnedCommits(address) }
         const updated = await this.#cloneOrUpdate(address, remote, options)
-        await writeRefsDate(copy, seenAt)
+        await writeRefsSeenAt(copy, seenAt)
         if (wanted.length === 0) return updated
         return await this.#addOffBranchCommits(updated, remote, copy, {
           wanted,
-          listed: parseOtherRefs(listing),
+          listed: parseNonBranchNonTagRefs(listing),
           ...rules,
         })
       })
-      .catch(explainAbsence)
+      .catch(rethrow404AsModuleNotFound)
       .finally(() => this.#responses.invalidate(this.#getDirectory(address)))
   }
 
-  async import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy> {
+  async import(
+    address: RepositoryAddress,
+    bundle: IncomingGitBundle,
+    options: RepositoryUpdateOptions,
+  ): Promise<RepositoryUpdateResult> {
     const { workspaces } = this.#parts
     const maxBytes = this.#parts.maxBytes()
     if (bundle.size > maxBytes) {
       const message = `its git bundle is larger than the limit of ${maxBytes} bytes (archives.maxArchiveSize)`
       throw new MirrorError('UPSTREAM_TOO_LARGE', message, {
-        ...placeOf(new URL(`https://${address.host}/${address.path}`)),
+        ...toUpstreamErrorFields(new URL(`https://${address.host}/${address.path}`)),
         maxBytes,
       })
     }
     await using workspace = await workspaces.create()
-    return await withBundleErrors(workspace, 'import', async () => {
-      const unpacked = await unpackBundle(localGit(workspace.path, options.signal), bundle)
+    return await translateGitBundleErrors(workspace, 'import', async () => {
+      const unpacked = await unpackGitBundle(createLocalGitRunner(workspace.path, options.signal), bundle)
       const copy = this.#getDirectory(address)
-      const isOlder = await isOlderThanCopy(bundle.seenAt, copy)
+      const isOlder = await isBundleOlderThanRepository(bundle.seenAt, copy)
       // This is the only way to repair a copy of a sealed mirror.
       const isIntact = await this.isIntact(address, options)
-      const merged = isIntact ? await withNewerRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
+      const merged = isIntact ? await mergeBundleAndLocalRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
       // A root module may refer to any commit that clients could get so far.
-      const served = merged ? objectsOf(merged.stored, 'commit').values() : []
+      const served = merged ? mapRefsToObjectIds(merged.stored, 'commit').values() : []
       const remote = { ...unpacked, pinned: [...this.#parts.getPinnedCommits(address), ...served] }
       const updated = merged
         ? { ...(await this.#cloneOrUpdate(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
-        : await cloneCopy(remote, copy, options)
+        : await cloneBareRepository(remote, copy, options)
       const hasBundledRefs =
         isOlder === undefined
           ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
           : !isOlder
-      if (merged === undefined || hasBundledRefs) await writeRefsDate(copy, bundle.seenAt)
+      if (merged === undefined || hasBundledRefs) await writeRefsSeenAt(copy, bundle.seenAt)
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
       return await this.#addOffBranchCommits(updated, remote, copy, wanted)
@@ -177,14 +195,14 @@ export class BareCopies implements RepositoryCopies {
   async export(
     address: RepositoryAddress,
     signal: AbortSignal,
-    refs?: ExportedRefs,
-  ): Promise<CreatedBundle | undefined> {
+    refs?: PinnedRefsForExport,
+  ): Promise<TemporaryGitBundle | undefined> {
     await using opened = new AsyncDisposableStack()
     const workspace = opened.use(await this.#parts.workspaces.create())
-    const git = localGit(workspace.path, signal)
+    const git = createLocalGitRunner(workspace.path, signal)
     const pinned = { own: [], all: [], ...refs, commits: this.#parts.getPinnedCommits(address) }
-    const bundle = await withBundleErrors(workspace, 'export', () =>
-      createBundle(git, this.#getDirectory(address), pinned),
+    const bundle = await translateGitBundleErrors(workspace, 'export', () =>
+      createGitBundle(git, this.#getDirectory(address), pinned),
     )
     if (bundle === undefined) return undefined
     const resources = opened.move()
@@ -193,27 +211,36 @@ export class BareCopies implements RepositoryCopies {
 
   async commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
     const copy = this.#getDirectory(address)
-    const listing = await listRefs(localGit(copy, signal), copy)
-    return new Map([...objectsOf(parseRefs(listing), 'commit'), ...parseKeptRefs(listing)])
+    const listing = await runGitShowRef(createLocalGitRunner(copy, signal), copy)
+    return new Map([
+      ...mapRefsToObjectIds(parseBranchesAndTags(listing), 'commit'),
+      ...parseRetainedCommitRefs(listing),
+    ])
   }
 
   head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined> {
     const copy = this.#getDirectory(address)
-    return readHead(localGit(copy, signal), copy)
+    return readDefaultBranch(createLocalGitRunner(copy, signal), copy)
   }
 
-  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<FoundRef | undefined> {
-    return resolveRef(this.#getDirectory(address), ref ?? 'HEAD', signal)
+  resolve(
+    address: RepositoryAddress,
+    ref: string | undefined,
+    signal: AbortSignal,
+  ): Promise<GitRefLookupResult | undefined> {
+    return resolveLocalGitRef(this.#getDirectory(address), ref ?? 'HEAD', signal)
   }
 
   findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>> {
     const copy = this.#getDirectory(address)
-    return findObjects(localGit(copy, signal), copy, commits)
+    return findExistingGitObjects(createLocalGitRunner(copy, signal), copy, commits)
   }
 
   async diff(address: RepositoryAddress, commits: readonly [string, string], signal: AbortSignal): Promise<string[]> {
     const cwd = this.#getDirectory(address)
-    const names = await localGit(cwd, signal).run(['diff-tree', '-r', '-z', '--name-only', ...commits], { cwd })
+    const names = await createLocalGitRunner(cwd, signal).run(['diff-tree', '-r', '-z', '--name-only', ...commits], {
+      cwd,
+    })
     return names.split('\0').slice(0, -1)
   }
 
@@ -221,15 +248,15 @@ export class BareCopies implements RepositoryCopies {
     return openCommitTree(this.#getDirectory(address), commit, signal)
   }
 
-  async isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean> {
-    return (await this.has(address)) && (await hasAllObjects(this.#getDirectory(address), options))
+  async isIntact(address: RepositoryAddress, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
+    return (await this.has(address)) && (await hasAllGitObjects(this.#getDirectory(address), options))
   }
 
   async runMaintenance(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
     const copy = this.#getDirectory(address)
-    const inode = await inodeOf(copy)
+    const inode = await readInodeNumber(copy)
     if (!(await this.#checks.findsDamagedPacks(copy, signal))) await this.#cleanup.repack(copy, signal)
-    else if (!this.#parts.keepsDamaged(address.host)) await dropCopy(copy, inode)
+    else if (!this.#parts.keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
   }
 
   async serveUploadPack(
@@ -244,41 +271,51 @@ export class BareCopies implements RepositoryCopies {
   async #runUploadPack(
     address: RepositoryAddress,
     request: UploadPackRequest,
-  ): ReturnType<RepositoryCopies['serveUploadPack']> {
+  ): ReturnType<GitRepositoryStore['serveUploadPack']> {
     const copy = this.#getDirectory(address)
-    const inode = await inodeOf(copy)
-    return await answerUploadPack(copy, request, async () => {
+    const inode = await readInodeNumber(copy)
+    return await runGitUploadPack(copy, request, async () => {
       const { shutdown: signal, keepsDamaged } = this.#parts
       const isDamaged = await this.#checks.confirmsDamage(copy, () => this.isIntact(address, { signal }))
-      if (isDamaged && !keepsDamaged(address.host)) await dropCopy(copy, inode)
+      if (isDamaged && !keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
       return isDamaged
     })
   }
 
-  async #cloneOrUpdate(address: RepositoryAddress, remote: Remote, options: UpdateOptions): Promise<UpdatedCopy> {
+  async #cloneOrUpdate(
+    address: RepositoryAddress,
+    remote: GitRemote,
+    options: RepositoryUpdateOptions,
+  ): Promise<RepositoryUpdateResult> {
     const copy = this.#getDirectory(address)
-    if (!(await this.has(address))) return await cloneCopy(remote, copy, options)
+    if (!(await this.has(address))) return await cloneBareRepository(remote, copy, options)
     await this.#cleanup.removeLeftovers(copy)
     try {
-      return await updateCopy(remote, copy, options)
+      return await updateBareRepository(remote, copy, options)
     } catch (error) {
       await this.#cleanup.removeLeftovers(copy)
       // Git cannot even list the refs if one of their objects is unreadable.
-      const isDamaged = !this.#parts.keepsDamaged(address.host) && !(await succeeds(readRefs(remote.git, copy)))
-      if (isDamaged) return await cloneCopy(remote, copy, options)
+      const isDamaged =
+        !this.#parts.keepsDamaged(address.host) && !(await gitCommandSucceeds(readBranchesAndTags(remote.git, copy)))
+      if (isDamaged) return await cloneBareRepository(remote, copy, options)
       throw error
     }
   }
 
-  async #addOffBranchCommits(updated: UpdatedCopy, remote: Remote, copy: string, wanted: Wanted): Promise<UpdatedCopy> {
+  async #addOffBranchCommits(
+    updated: RepositoryUpdateResult,
+    remote: GitRemote,
+    copy: string,
+    wanted: OffBranchFetchOptions,
+  ): Promise<RepositoryUpdateResult> {
     try {
-      return (await fetchWanted(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
+      return (await fetchOffBranchCommits(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
     } finally {
       await this.#cleanup.removeLeftovers(copy)
     }
   }
 
-  async #describe(address: RepositoryAddress): Promise<StoredCopy> {
+  async #describe(address: RepositoryAddress): Promise<StoredGitRepository> {
     const copy = this.#getDirectory(address)
     const { mtimeMs } = await stat(join(copy, 'HEAD'))
     const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))

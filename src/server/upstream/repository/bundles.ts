@@ -3,23 +3,31 @@ import { rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
-import { digestOf } from '../../../terraform/protocol/package-hash.ts'
+import { computeStreamSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { GitFailed } from '../git/git-command.ts'
-import { DISK_FULL, firstComplaint } from '../git/git-failure.ts'
-import { objectFormatOf } from '../git/git-refs.ts'
-import type { ConnectedGit } from '../git/git-session.ts'
-import type { Workspace } from '../module-source/workspace.ts'
-import type { Bundle, CreatedBundle, ExportedRefs, IncomingBundle } from '../repository-copies.ts'
-import type { Remote } from './copy-update.ts'
-import { findKeptTags } from './kept-tags.ts'
-import { listRefs, readHead, readRefs, succeeds, writeRefs } from './local-git.ts'
+import { GIT_DISK_FULL_PATTERN, summarizeGitStderr } from '../git/git-failure.ts'
+import { detectGitObjectFormat } from '../git/git-refs.ts'
+import type { GitCommandRunner } from '../git/git-session.ts'
+import type { TempWorkspace } from '../module-source/workspace.ts'
+import type { GitBundleInfo, IncomingGitBundle, PinnedRefsForExport, TemporaryGitBundle } from '../repository-copies.ts'
+import type { GitRemote } from './copy-update.ts'
+import { planTagsForUnreachableCommits } from './kept-tags.ts'
+import { gitCommandSucceeds, readBranchesAndTags, readDefaultBranch, runGitShowRef, writeGitRefs } from './local-git.ts'
 import { applyPinnedRefs } from './pinned-refs.ts'
-import { BUNDLED_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf, withoutReplaced } from './refs.ts'
-import { isOlderThanCopy, readRefsDate } from './refs-date.ts'
+import {
+  GIT_BUNDLE_REF_ARGS,
+  type GitRefs,
+  getReleaseTags,
+  mapRefsToObjectIds,
+  parseBranchesAndTags,
+  parseRetainedCommitRefs,
+  withoutConflictingRefs,
+} from './refs.ts'
+import { isBundleOlderThanRepository, readRefsSeenAt } from './refs-date.ts'
 
 const FILE = 'repository.bundle'
 
-interface UnpackedBundle extends Omit<Remote, 'pinned'> {
+interface UnpackedBundle extends Omit<GitRemote, 'pinned'> {
   /** Its commits that are on no branch or tag, by their refs. */
   readonly kept: ReadonlyMap<string, string>
 }
@@ -29,27 +37,31 @@ interface UnpackedBundle extends Omit<Remote, 'pinned'> {
  * Undefined if the copy has no refs.
  * @throws GitFailed
  */
-export async function createBundle(
-  git: ConnectedGit,
+export async function createGitBundle(
+  git: GitCommandRunner,
   copy: string,
-  { commits, ...pinned }: ExportedRefs & { readonly commits: readonly string[] },
-): Promise<Omit<CreatedBundle, keyof AsyncDisposable> | undefined> {
-  const date = await readRefsDate(copy)
-  const listing = await listRefs(git, copy)
-  const { refs, ...dates } = applyPinnedRefs({ ...parseRefs(listing), head: await readHead(git, copy) }, date, pinned)
-  const objects = objectsOf(refs)
+  { commits, ...pinned }: PinnedRefsForExport & { readonly commits: readonly string[] },
+): Promise<Omit<TemporaryGitBundle, keyof AsyncDisposable> | undefined> {
+  const date = await readRefsSeenAt(copy)
+  const listing = await runGitShowRef(git, copy)
+  const { refs, ...dates } = applyPinnedRefs(
+    { ...parseBranchesAndTags(listing), head: await readDefaultBranch(git, copy) },
+    date,
+    pinned,
+  )
+  const objects = mapRefsToObjectIds(refs)
   if (objects.size === 0) return undefined
-  const tags = await findKeptTags(git, copy, { commits, tips: objects.values() })
-  const bundled = [...objects, ...tags, ...parseKeptRefs(listing)]
+  const tags = await planTagsForUnreachableCommits(git, copy, { commits, tips: objects.values() })
+  const bundled = [...objects, ...tags, ...parseRetainedCommitRefs(listing)]
 
   // This repository borrows the objects of the copy, so that no update can change its refs.
   const cwd = await initRepository(git, bundled[0]?.[1])
   await writeFile(join(cwd, 'objects/info/alternates'), join(copy, 'objects'))
   await writeFile(join(cwd, 'packed-refs'), bundled.map(([ref, id]) => `${id} ${ref}\n`).join(''))
   const file = join(git.directory, FILE)
-  await git.run(['bundle', 'create', '--quiet', file, ...BUNDLED_REFS], { cwd })
+  await git.run(['bundle', 'create', '--quiet', file, ...GIT_BUNDLE_REF_ARGS], { cwd })
   return {
-    digest: await digestOf(createReadStream(file)),
+    digest: await computeStreamSha256(createReadStream(file)),
     size: (await stat(file)).size,
     head: refs.head,
     ...dates,
@@ -58,9 +70,9 @@ export async function createBundle(
 }
 
 /** Creates an empty repository in the directory of `git`, for objects with IDs like `sampleId`. */
-async function initRepository(git: ConnectedGit, sampleId: string | undefined): Promise<string> {
+async function initRepository(git: GitCommandRunner, sampleId: string | undefined): Promise<string> {
   const cwd = join(git.directory, 'unpacked')
-  await git.run(['init', '--quiet', '--bare', '--template=', `--object-format=${objectFormatOf(sampleId)}`, cwd])
+  await git.run(['init', '--quiet', '--bare', '--template=', `--object-format=${detectGitObjectFormat(sampleId)}`, cwd])
   return cwd
 }
 
@@ -69,11 +81,11 @@ async function initRepository(git: ConnectedGit, sampleId: string | undefined): 
  * for example) does not check the objects that it takes directly from a bundle.
  * @throws GitFailed, MirrorError `CHECKSUM_MISMATCH`, or the errors of reading the bundle
  */
-export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): Promise<UnpackedBundle> {
+export async function unpackGitBundle(git: GitCommandRunner, bundle: IncomingGitBundle): Promise<UnpackedBundle> {
   const { digest: expected, head } = bundle
   const file = join(git.directory, FILE)
   await bundle.receive((bytes) => writeFile(file, bytes))
-  const actual = await digestOf(createReadStream(file))
+  const actual = await computeStreamSha256(createReadStream(file))
   if (actual !== expected) {
     const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
     throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
@@ -82,14 +94,14 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
   const cwd = await initRepository(git, heads.split(' ', 1)[0])
   await git.run(['bundle', 'unbundle', file], { cwd })
   await rm(file)
-  await writeRefs(git, cwd, objectsOf(parseRefs(heads)))
+  await writeGitRefs(git, cwd, mapRefsToObjectIds(parseBranchesAndTags(heads)))
   if (head !== undefined) await git.run(['symbolic-ref', '--', 'HEAD', head], { cwd })
   return {
     git,
     url: pathToFileURL(cwd),
-    refs: { ...(await readRefs(git, cwd)), head },
+    refs: { ...(await readBranchesAndTags(git, cwd)), head },
     lost: new Set(),
-    kept: parseKeptRefs(heads),
+    kept: parseRetainedCommitRefs(heads),
   }
 }
 
@@ -98,19 +110,21 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
  * copy's ref counts as newer if it descends from the bundle's, which is wrong for rollbacks and rebases.
  * @throws GitFailed
  */
-export async function withNewerRefs(
+export async function mergeBundleAndLocalRefs(
   { git, refs: offered }: UnpackedBundle,
   cwd: string,
-  { isOlder, refDates = {} }: { readonly isOlder: boolean | undefined } & Pick<Bundle, 'refDates'>,
-): Promise<{ refs: Refs; ahead: string[]; stored: Refs }> {
-  const stored = await readRefs(git, cwd)
-  const cached = isOlder ? stored : withoutReplaced(stored, offered)
-  const bundled = isOlder ? withoutReplaced(offered, stored) : offered
+  { isOlder, refDates = {} }: { readonly isOlder: boolean | undefined } & Pick<GitBundleInfo, 'refDates'>,
+): Promise<{ refs: GitRefs; ahead: string[]; stored: GitRefs }> {
+  const stored = await readBranchesAndTags(git, cwd)
+  const cached = isOlder ? stored : withoutConflictingRefs(stored, offered)
+  const bundled = isOlder ? withoutConflictingRefs(offered, stored) : offered
   const ahead: string[] = []
-  const isOlderRef = async (ref: string) => (ref in refDates ? await isOlderThanCopy(refDates[ref], cwd) : isOlder)
+  const isOlderRef = async (ref: string) =>
+    ref in refDates ? await isBundleOlderThanRepository(refDates[ref], cwd) : isOlder
   const isAhead = async (ref: string, own: string, other: string): Promise<boolean> =>
     own !== other &&
-    ((await isOlderRef(ref)) ?? (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
+    ((await isOlderRef(ref)) ??
+      (await gitCommandSucceeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
   const merge = async <T>(
     prefix: string,
     own: Iterable<[string, T]>,
@@ -126,10 +140,10 @@ export async function withNewerRefs(
     }
     return merged
   }
-  const releases = releasesOf(cached)
+  const releases = getReleaseTags(cached)
   const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
   const refs = {
-    head: (await isOlderRef('HEAD')) ? await readHead(git, cwd) : bundled.head,
+    head: (await isOlderRef('HEAD')) ? await readDefaultBranch(git, cwd) : bundled.head,
     branches: await merge('refs/heads/', cached.branches, bundled.branches, (commit) => commit),
     tags: await merge('refs/tags/', movingTags, bundled.tags, ({ commit }) => commit),
   }
@@ -137,8 +151,8 @@ export async function withNewerRefs(
 }
 
 /** Turns errors of git and of the disk into `MirrorError`. */
-export async function withBundleErrors<T>(
-  workspace: Workspace,
+export async function translateGitBundleErrors<T>(
+  workspace: TempWorkspace,
   operation: 'import' | 'export',
   work: () => Promise<T>,
 ): Promise<T> {
@@ -146,9 +160,9 @@ export async function withBundleErrors<T>(
     return await workspace.run(work)
   } catch (error) {
     if (!(error instanceof GitFailed)) throw error
-    const reason = firstComplaint(error.stderr)
+    const reason = summarizeGitStderr(error.stderr)
     const message = `cannot ${operation} the git bundle: ${reason}`
-    if (DISK_FULL.test(error.stderr)) throw new MirrorError('STORAGE_FULL', message, { operation })
+    if (GIT_DISK_FULL_PATTERN.test(error.stderr)) throw new MirrorError('STORAGE_FULL', message, { operation })
     if (operation === 'export') throw new MirrorError('STORAGE_FAILED', message, { operation })
     throw new MirrorError('MODULE_INVALID', message, { reason })
   }

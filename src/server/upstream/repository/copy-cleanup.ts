@@ -1,14 +1,14 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GitFailed } from '../git/git-command.ts'
-import { localGit } from './local-git.ts'
+import { createLocalGitRunner } from './local-git.ts'
 
 const MANY_PACKS = 20
 /** Files that exist only while git runs: locks, unfinished packs and objects, the next ref list, `.keep` markers. */
 const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^objects\/pack\/[^/]+\.keep$/
 
 /** Keeps the number of files in bare repositories low. */
-export class CopyCleanup {
+export class BareRepositoryCleaner {
   /** Copies that are being repacked. Their temporary files are not leftovers. */
   readonly #repacking = new Set<string>()
 
@@ -19,7 +19,7 @@ export class CopyCleanup {
     this.#repacking.add(cwd)
     try {
       const repack = (...how: string[]) =>
-        localGit(cwd, signal).run(['repack', '--quiet', '-d', '--no-write-bitmap-index', ...how], { cwd })
+        createLocalGitRunner(cwd, signal).run(['repack', '--quiet', '-d', '--no-write-bitmap-index', ...how], { cwd })
       await repack('--geometric=2').catch((error: unknown) => {
         // Git 2.31 can only rewrite all packs.
         if (!(error instanceof GitFailed && error.stderr.includes('unknown option'))) throw error

@@ -1,15 +1,15 @@
 import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import type { CheckOptions } from '../repository-copies.ts'
-import { localGit, succeeds } from './local-git.ts'
-import { arePacksWhole } from './pack-check.ts'
+import type { RepositoryIntegrityCheckOptions } from '../repository-copies.ts'
+import { createLocalGitRunner, gitCommandSucceeds } from './local-git.ts'
+import { areGitPacksIntact } from './pack-check.ts'
 
 /** How often the packs of a copy in use are checked for damage. */
 const CHECK_INTERVAL_MS = 60 * 60_000
 
 /** Limits how often bare repositories are checked for damage. */
-export class DamageChecks {
+export class RepositoryDamageChecker {
   /** When the packs of a copy were last checked, by the clock of this process. */
   readonly #checked = new LRUCache<string, number>({ max: 10_000 })
   /** Checks of copies that git reported as damaged. Clients can trigger them, so a pass is cached for a minute. */
@@ -20,7 +20,7 @@ export class DamageChecks {
     const checkedAt = this.#checked.get(copy)
     if (checkedAt !== undefined && performance.now() - checkedAt <= CHECK_INTERVAL_MS) return false
     this.#checked.set(copy, performance.now())
-    return !(await arePacksWhole(copy, { signal }))
+    return !(await areGitPacksIntact(copy, { signal }))
   }
 
   /** Whether a copy that git reported as damaged really is. */
@@ -34,17 +34,17 @@ export class DamageChecks {
 }
 
 /** Reads all packs, and looks for every object that a ref needs. */
-export async function hasAllObjects(copy: string, options: CheckOptions): Promise<boolean> {
-  if (!(await arePacksWhole(copy, options))) return false
+export async function hasAllGitObjects(copy: string, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
+  if (!(await areGitPacksIntact(copy, options))) return false
   const walk = ['rev-list', '--quiet', '--objects', '--all']
-  return await succeeds(localGit(copy, options.signal).run(walk, { cwd: copy }))
+  return await gitCommandSucceeds(createLocalGitRunner(copy, options.signal).run(walk, { cwd: copy }))
 }
 
 /** Marks a damaged copy as incomplete by deleting its HEAD, unless it was cloned again since it had this inode. */
-export async function dropCopy(copy: string, inode: number | undefined): Promise<void> {
-  if ((await inodeOf(copy)) === inode) await rm(join(copy, 'HEAD'), { force: true })
+export async function invalidateBareRepository(copy: string, inode: number | undefined): Promise<void> {
+  if ((await readInodeNumber(copy)) === inode) await rm(join(copy, 'HEAD'), { force: true })
 }
 
-export async function inodeOf(path: string): Promise<number | undefined> {
+export async function readInodeNumber(path: string): Promise<number | undefined> {
   return (await stat(path).catch(() => undefined))?.ino
 }

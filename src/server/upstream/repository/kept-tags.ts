@@ -1,10 +1,10 @@
-import type { ConnectedGit } from '../git/git-session.ts'
+import type { GitCommandRunner } from '../git/git-session.ts'
 
 /**
  * The tag that keeps a commit reachable. Clients clone a repository and then check out `?ref=COMMIT`, so they find only
  * commits that a branch or tag leads to.
  */
-export function keptTagOf(commit: string): string {
+export function formatCommitRetentionTag(commit: string): string {
   return `terramirror-kept/${commit}`
 }
 
@@ -13,13 +13,15 @@ export function keptTagOf(commit: string): string {
  * commits that the repository does not have.
  * @throws GitFailed
  */
-export async function findKeptTags(
-  git: ConnectedGit,
+export async function planTagsForUnreachableCommits(
+  git: GitCommandRunner,
   cwd: string,
   { commits, tips }: { readonly commits: readonly string[]; readonly tips: Iterable<string> },
 ): Promise<Map<string, string>> {
   if (commits.length === 0) return new Map()
   const input = [...commits, ...Array.from(tips, (tip) => `^${tip}`)].join('\n')
   const unreachable = new Set((await git.run(['rev-list', '--ignore-missing', '--stdin'], { cwd, input })).split('\n'))
-  return new Map(commits.filter((id) => unreachable.has(id)).map((id) => [`refs/tags/${keptTagOf(id)}`, id]))
+  return new Map(
+    commits.filter((id) => unreachable.has(id)).map((id) => [`refs/tags/${formatCommitRetentionTag(id)}`, id]),
+  )
 }

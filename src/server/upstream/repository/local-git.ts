@@ -1,8 +1,8 @@
-import { type Environment, GitFailed } from '../git/git-command.ts'
-import { OBJECT_SETTINGS } from '../git/git-environment.ts'
-import { type ConnectedGit, createConnectedGit } from '../git/git-session.ts'
-import { gitUnavailable } from '../git/launcher/launcher.ts'
-import { KEPT_REFS, parseRefs, type Refs } from './refs.ts'
+import { type GitEnvironment, GitFailed } from '../git/git-command.ts'
+import { GIT_OBJECT_CONFIG } from '../git/git-environment.ts'
+import { createGitCommandRunner, type GitCommandRunner } from '../git/git-session.ts'
+import { gitUnavailableError } from '../git/launcher/launcher.ts'
+import { type GitRefs, parseBranchesAndTags, RETAINED_COMMIT_REF_PREFIX } from './refs.ts'
 
 /**
  * Git's errors when the machine lacks memory, files or processes. Only for local runs, because in other runs git may be
@@ -14,15 +14,15 @@ const SETTINGS: Readonly<Record<string, string>> = {
   'core.hooksPath': '/dev/null',
   // A client may request a commit that a branch no longer has.
   'uploadpack.allowAnySHA1InWant': 'true',
-  'uploadpack.hideRefs': KEPT_REFS,
+  'uploadpack.hideRefs': RETAINED_COMMIT_REF_PREFIX,
   'uploadpack.allowFilter': 'true',
   // Sends something every few seconds while a pack is made.
   'uploadpack.keepAlive': '5',
 }
 
 /** For work on a repository: git can make no connection, and runs no program that the repository could name. */
-export function localEnvironment(): Environment {
-  const settings = [...Object.entries(SETTINGS), ...OBJECT_SETTINGS]
+export function createOfflineGitEnvironment(): GitEnvironment {
+  const settings = [...Object.entries(SETTINGS), ...GIT_OBJECT_CONFIG]
   return {
     PATH: process.env.PATH ?? '/usr/local/bin:/usr/bin:/bin',
     HOME: '/nonexistent',
@@ -43,23 +43,23 @@ export function localEnvironment(): Environment {
 }
 
 /** A git that works in a directory, and can fetch from other directories only. */
-export function localGit(directory: string, signal: AbortSignal): ConnectedGit {
-  return createConnectedGit(directory, { ...localEnvironment(), GIT_ALLOW_PROTOCOL: 'file' }, signal)
+export function createLocalGitRunner(directory: string, signal: AbortSignal): GitCommandRunner {
+  return createGitCommandRunner(directory, { ...createOfflineGitEnvironment(), GIT_ALLOW_PROTOCOL: 'file' }, signal)
 }
 
 /** The branches and tags of the repository in a directory. @throws GitFailed */
-export async function readRefs(git: ConnectedGit, cwd: string): Promise<Refs> {
-  return parseRefs(await listRefs(git, cwd))
+export async function readBranchesAndTags(git: GitCommandRunner, cwd: string): Promise<GitRefs> {
+  return parseBranchesAndTags(await runGitShowRef(git, cwd))
 }
 
 /** The default branch, such as `refs/heads/main`. @throws GitFailed */
-export async function readHead(git: ConnectedGit, cwd: string): Promise<string | undefined> {
+export async function readDefaultBranch(git: GitCommandRunner, cwd: string): Promise<string | undefined> {
   const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
   return branch === '' ? undefined : `refs/heads/${branch}`
 }
 
 /** All refs of the repository in a directory, as git prints them. @throws GitFailed */
-export async function listRefs(git: ConnectedGit, cwd: string): Promise<string> {
+export async function runGitShowRef(git: GitCommandRunner, cwd: string): Promise<string> {
   return await git.run(['show-ref', '--dereference'], { cwd }).catch(ignoreEmptyResult)
 }
 
@@ -67,7 +67,11 @@ export async function listRefs(git: ConnectedGit, cwd: string): Promise<string> 
  * The subset of `ids` that the repository has.
  * @throws GitFailed
  */
-export async function findObjects(git: ConnectedGit, cwd: string, ids: readonly string[]): Promise<Set<string>> {
+export async function findExistingGitObjects(
+  git: GitCommandRunner,
+  cwd: string,
+  ids: readonly string[],
+): Promise<Set<string>> {
   if (ids.length === 0) return new Set()
   const found = await git.run(['cat-file', '--batch-check=%(objectname)'], { cwd, input: ids.join('\n') })
   return new Set(found.match(/^[0-9a-f]+$/gm))
@@ -77,20 +81,24 @@ export async function findObjects(git: ConnectedGit, cwd: string, ids: readonly 
  * Sets refs atomically.
  * @throws GitFailed
  */
-export async function writeRefs(git: ConnectedGit, cwd: string, refs: ReadonlyMap<string, string>): Promise<void> {
+export async function writeGitRefs(
+  git: GitCommandRunner,
+  cwd: string,
+  refs: ReadonlyMap<string, string>,
+): Promise<void> {
   const input = Array.from(refs, ([ref, id]) => `update ${ref}\0${id}\0\0`).join('')
   if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
 }
 
 /** Whether a local run of git succeeds. @throws MirrorError `GIT_UNAVAILABLE` if the machine is to blame */
-export async function succeeds(run: Promise<unknown>): Promise<boolean> {
+export async function gitCommandSucceeds(run: Promise<unknown>): Promise<boolean> {
   try {
     await run
     return true
   } catch (error) {
     if (!(error instanceof GitFailed)) throw error
     const [shortage] = RESOURCE_SHORTAGE.exec(error.stderr) ?? []
-    if (shortage !== undefined) throw gitUnavailable(shortage.toLowerCase(), error)
+    if (shortage !== undefined) throw gitUnavailableError(shortage.toLowerCase(), error)
     return false
   }
 }

@@ -1,17 +1,17 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import type { GitSource } from '../../../terraform/protocol/module-source.ts'
+import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
 import {
   isPublicGitHost,
   parseRepositoryAddress,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import { placeOf } from '../failure.ts'
-import { isNotFound } from '../git/git-failure.ts'
-import type { ConnectedGit } from '../git/git-session.ts'
-import type { UpdateOptions } from '../repository-copies.ts'
+import { toUpstreamErrorFields } from '../failure.ts'
+import { isGitNotFoundError } from '../git/git-failure.ts'
+import type { GitCommandRunner } from '../git/git-session.ts'
+import type { RepositoryUpdateOptions } from '../repository-copies.ts'
 
 /** Where the repositories of a host are fetched, and which redirects are followed. */
-export interface OriginRules extends Pick<UpdateOptions, 'onListed'> {
+export interface ListOriginRefsOptions extends Pick<RepositoryUpdateOptions, 'onListed'> {
   /** The URL that the path of a repository is appended to. */
   readonly base: string
   readonly mayFollowRename: (from: RepositoryAddress, to: RepositoryAddress) => boolean
@@ -24,7 +24,7 @@ interface Listed {
 }
 
 /** Where a repository most likely is. Azure DevOps rejects `.git` after a name, and has no `_git/` in its ssh paths. */
-export function sourceOf({ path }: RepositoryAddress, base: string): GitSource {
+export function repositoryToGitSource({ path }: RepositoryAddress, base: string): GitModuleSource {
   const name = /^ssh:\/\/[^/]+\/v3\//.test(base) ? path.replace('_git/', '') : path
   const url = new URL(base + name + (/(?:^|\/)_git\//.test(path) ? '' : '.git'))
   return { kind: 'git', url, ref: undefined, subfolder: '', login: undefined }
@@ -34,14 +34,14 @@ export function sourceOf({ path }: RepositoryAddress, base: string): GitSource {
  * Lists the refs of the origin, at its new URL if the repository was renamed.
  * @throws GitFailed; MirrorError `UPSTREAM_REFUSED`; what `onListed` throws
  */
-export async function listOrigin(
-  git: ConnectedGit,
+export async function listOriginRefs(
+  git: GitCommandRunner,
   address: RepositoryAddress,
-  { base, mayFollowRename, onListed }: OriginRules,
+  { base, mayFollowRename, onListed }: ListOriginRefsOptions,
 ): Promise<Listed> {
-  const { url } = sourceOf(address, base)
+  const { url } = repositoryToGitSource(address, base)
   const listed = await listRemote(git, url).catch(async (error: unknown) => {
-    if (isPublicGitHost(address.host) || !isNotFound(error)) throw error
+    if (isPublicGitHost(address.host) || !isGitNotFoundError(error)) throw error
     // Plain servers know a repository only with `.git`, or only without.
     const other = new URL(url.href.endsWith('.git') ? url.href.slice(0, -'.git'.length) : `${url.href}.git`)
     return await listRemote(git, other).catch(() => Promise.reject(error))
@@ -52,11 +52,11 @@ export async function listOrigin(
   if (!isRenamed || (current.host === address.host && mayFollowRename(address, current))) return listed
   // The new name may be a secret of another team.
   const reason = 'it was renamed, and `include` or a policy does not allow its new name'
-  const fields = placeOf(url)
+  const fields = toUpstreamErrorFields(url)
   throw new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${fields.upstreamUrl}: ${reason}`, { ...fields, reason })
 }
 
-async function listRemote(git: ConnectedGit, url: URL): Promise<Listed> {
+async function listRemote(git: GitCommandRunner, url: URL): Promise<Listed> {
   let messages = ''
   const onStderr = (stderr: string): void => {
     messages = stderr
@@ -77,7 +77,7 @@ function addressAt(url: URL, { address, base }: { address: RepositoryAddress; ba
  * For `catch`, because a 404 from the origin is not an outage.
  * @throws MirrorError `MODULE_NOT_FOUND`, or any other error unchanged
  */
-export function explainAbsence(error: unknown): never {
+export function rethrow404AsModuleNotFound(error: unknown): never {
   if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
   const { host, upstreamUrl, upstreamStatus } = error.fields
   const message = `there is no repository ${upstreamUrl}; check its name, and for a private one the token in hosts.${host}`

@@ -2,13 +2,13 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { CheckOptions } from '../repository-copies.ts'
+import type { RepositoryIntegrityCheckOptions } from '../repository-copies.ts'
 
 /**
  * True if every pack and index of a bare repository matches its trailing checksum. Git does not verify that when it
  * serves a pack, so only its clients would notice the damage.
  */
-export async function arePacksWhole(copy: string, options: CheckOptions): Promise<boolean> {
+export async function areGitPacksIntact(copy: string, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
   const directory = join(copy, 'objects/pack')
   for (const name of await readdir(directory).catch(() => [])) {
     const [, id] = /^pack-([0-9a-f]+)\.(?:pack|idx)$/.exec(name) ?? []
@@ -23,7 +23,7 @@ export async function arePacksWhole(copy: string, options: CheckOptions): Promis
 
 async function endsWithChecksum(
   path: string,
-  { algorithm, length, signal, onBytes }: CheckOptions & { algorithm: string; length: number },
+  { algorithm, length, signal, onBytes }: RepositoryIntegrityCheckOptions & { algorithm: string; length: number },
 ): Promise<boolean> {
   const hash = createHash(algorithm)
   let end: Buffer = Buffer.alloc(0)

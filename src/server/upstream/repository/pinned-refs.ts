@@ -1,23 +1,29 @@
-import type { Bundle, ExportedRefs } from '../repository-copies.ts'
-import { objectsOf, parseRefs, type Refs, releasesOf, withoutReplaced } from './refs.ts'
+import type { GitBundleInfo, PinnedRefsForExport } from '../repository-copies.ts'
+import {
+  type GitRefs,
+  getReleaseTags,
+  mapRefsToObjectIds,
+  parseBranchesAndTags,
+  withoutConflictingRefs,
+} from './refs.ts'
 
 /**
  * The refs of an export: branches and moving tags are where they were warmed. `current` has the refs of the copy, which
  * are from `seenAt`. A ref that is held back has the date of its warm, so that it does not undo a later transfer.
  */
 export function applyPinnedRefs(
-  current: Refs,
+  current: GitRefs,
   seenAt: number | undefined,
-  { own, all }: ExportedRefs,
-): { readonly refs: Refs } & Pick<Bundle, 'seenAt' | 'refDates'> {
-  const commits = objectsOf(current, 'commit')
+  { own, all }: PinnedRefsForExport,
+): { readonly refs: GitRefs } & Pick<GitBundleInfo, 'seenAt' | 'refDates'> {
+  const commits = mapRefsToObjectIds(current, 'commit')
   const dates = new Map<string, number | undefined>()
   let refs = current
   for (const { ref, commit, isDefault, seenAt: warmedAt } of [...all, ...own]) {
-    const pinned = parseRefs(`${commit} ${ref}`)
-    if (ref === commit || releasesOf(pinned).size > 0) continue
+    const pinned = parseBranchesAndTags(`${commit} ${ref}`)
+    if (ref === commit || getReleaseTags(pinned).size > 0) continue
     const isCurrent = commits.get(ref) === commit
-    const others = withoutReplaced(refs, pinned)
+    const others = withoutConflictingRefs(refs, pinned)
     // An annotated tag that has not moved keeps its annotation.
     const tags = Array.from(pinned.tags, ([name, tag]) => [name, (isCurrent && current.tags.get(name)) || tag] as const)
     refs = {

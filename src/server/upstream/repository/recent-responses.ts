@@ -21,7 +21,7 @@ interface Recording {
  * Gives identical requests for a copy the same response. A clone needs three runs of git, and all jobs of a pipeline
  * send the same three requests.
  */
-export class RecentResponses {
+export class UploadPackResponseCache {
   readonly #waitMs: number
   readonly #recordings = new LRUCache<string, Recording>({
     max: 1_000,

@@ -1,4 +1,4 @@
-import type { MovedTag, ReleaseTags } from '../repository-copies.ts'
+import type { MovedTag, ReleaseTagCommits } from '../repository-copies.ts'
 
 /** A tag: the object that the ref names, and its commit. They differ for annotated tags. */
 interface Tag {
@@ -7,7 +7,7 @@ interface Tag {
 }
 
 /** The refs of a repository that clients see. */
-export interface Refs {
+export interface GitRefs {
   /** The default branch, such as `refs/heads/main`. */
   readonly head: string | undefined
   readonly branches: ReadonlyMap<string, string>
@@ -15,26 +15,26 @@ export interface Refs {
 }
 
 /** What to do so that a copy follows its origin. */
-export interface RefChanges {
+export interface GitRefChanges {
   /** The new objects, by the full names of their refs. */
   readonly updated: ReadonlyMap<string, string>
   /** The full names of refs that the origin no longer has. Release tags are never among them. */
   readonly deleted: readonly string[]
   /** Release tags that have their first commit neither in the copy nor at the origin. */
-  readonly missing: ReleaseTags
+  readonly missing: ReleaseTagCommits
 }
 
 /** A release tag has three numbers: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags like `v1` and `latest` may move. */
 const RELEASE_TAG = /\d+[._-]\d+[._-]\d+/
 
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
-export const KEPT_REFS = 'refs/kept/'
+export const RETAINED_COMMIT_REF_PREFIX = 'refs/kept/'
 
 /** The arguments of git that select the refs of a bundle. */
-export const BUNDLED_REFS = ['--branches', '--tags', `--glob=${KEPT_REFS}*`] as const
+export const GIT_BUNDLE_REF_ARGS = ['--branches', '--tags', `--glob=${RETAINED_COMMIT_REF_PREFIX}*`] as const
 
 /** Reads the output of `git ls-remote --symref` or `git show-ref --dereference`. */
-export function parseRefs(text: string): Refs {
+export function parseBranchesAndTags(text: string): GitRefs {
   const [, head] = /^ref: (\S+)\tHEAD$/m.exec(text) ?? []
   const branches = new Map<string, string>()
   const tags = new Map<string, Tag>()
@@ -49,22 +49,22 @@ export function parseRefs(text: string): Refs {
 }
 
 /** Returns the refs by their full names. Reads the same text as `parseBranchesAndTags`. */
-export function parseOtherRefs(text: string): Map<string, string> {
+export function parseNonBranchNonTagRefs(text: string): Map<string, string> {
   const lines = text.matchAll(/^([0-9a-f]{40,64})\s+(refs\/(?!heads\/|tags\/)[^\s^]+)$/gm)
   return new Map(Array.from(lines, ([, id = '', ref = '']) => [ref, id]))
 }
 
 /** The refs of commits that were fetched by their ids. Reads the same text as `parseBranchesAndTags`. */
-export function parseKeptRefs(text: string): Map<string, string> {
-  return new Map([...parseOtherRefs(text)].filter(([ref]) => ref.startsWith(KEPT_REFS)))
+export function parseRetainedCommitRefs(text: string): Map<string, string> {
+  return new Map([...parseNonBranchNonTagRefs(text)].filter(([ref]) => ref.startsWith(RETAINED_COMMIT_REF_PREFIX)))
 }
 
-export function releasesOf({ tags }: Refs): ReleaseTags {
+export function getReleaseTags({ tags }: GitRefs): ReleaseTagCommits {
   return new Map([...tags].filter(([tag]) => RELEASE_TAG.test(tag)).map(([tag, { commit }]) => [tag, commit]))
 }
 
 /** The objects of all refs, by their full names. With `commit`, annotated tags count as their commits. */
-export function objectsOf({ branches, tags }: Refs, of: keyof Tag = 'object'): Map<string, string> {
+export function mapRefsToObjectIds({ branches, tags }: GitRefs, of: keyof Tag = 'object'): Map<string, string> {
   return new Map([
     ...Array.from(branches, ([branch, commit]) => [`refs/heads/${branch}`, commit] as const),
     ...Array.from(tags, ([name, tag]) => [`refs/tags/${name}`, tag[of]] as const),
@@ -72,10 +72,10 @@ export function objectsOf({ branches, tags }: Refs, of: keyof Tag = 'object'): M
 }
 
 /** Compares a copy with its origin. The tags in `releases` get those commits, whatever either of them has. */
-export function compareRefs(cached: Refs, offered: Refs, releases: ReleaseTags): RefChanges {
-  const [before, after] = [objectsOf(cached), objectsOf(offered)]
+export function planGitRefChanges(cached: GitRefs, offered: GitRefs, releases: ReleaseTagCommits): GitRefChanges {
+  const [before, after] = [mapRefsToObjectIds(cached), mapRefsToObjectIds(offered)]
   const missing = new Map<string, string>()
-  const collides = collidesWith(releases)
+  const collides = createRefNameConflictCheck(releases)
   for (const tag of offered.tags.keys()) if (collides(tag)) after.delete(`refs/tags/${tag}`)
   for (const [tag, commit] of releases) {
     const ref = `refs/tags/${tag}`
@@ -96,7 +96,7 @@ export function compareRefs(cached: Refs, offered: Refs, releases: ReleaseTags):
 }
 
 /** The tags that both have, with different commits. */
-export function findMovedTags(cached: Refs, offered: Refs): MovedTag[] {
+export function findMovedTags(cached: GitRefs, offered: GitRefs): MovedTag[] {
   return [...cached.tags].flatMap(([tag, { commit }]) => {
     const other = offered.tags.get(tag)?.commit
     return other === undefined || other === commit ? [] : [{ tag, cached: commit, offered: other }]
@@ -104,9 +104,9 @@ export function findMovedTags(cached: Refs, offered: Refs): MovedTag[] {
 }
 
 /** The full names of offered refs that a copy lacks or has at another commit, except for `releases` themselves. */
-export function findOverruled(cached: Refs, offered: Refs, releases: ReleaseTags): string[] {
-  const own = objectsOf(cached, 'commit')
-  const differing = [...objectsOf(offered, 'commit')].filter(([ref, commit]) => own.get(ref) !== commit)
+export function findRefsBlockedByReleaseTags(cached: GitRefs, offered: GitRefs, releases: ReleaseTagCommits): string[] {
+  const own = mapRefsToObjectIds(cached, 'commit')
+  const differing = [...mapRefsToObjectIds(offered, 'commit')].filter(([ref, commit]) => own.get(ref) !== commit)
   return differing.map(([ref]) => ref).filter((ref) => !releases.has(ref.replace(/^refs\/tags\//, '')))
 }
 
@@ -114,13 +114,13 @@ export function findOverruled(cached: Refs, offered: Refs, releases: ReleaseTags
  * Omits the refs whose names `newer` uses differently: a tag that became a branch or vice versa, or `a` that became
  * `a/b`. Git might otherwise check out the old ref instead of the new one. Release tags stay.
  */
-export function withoutReplaced(older: Refs, newer: Refs): Refs {
+export function withoutConflictingRefs(older: GitRefs, newer: GitRefs): GitRefs {
   const keep = <T>(
     refs: ReadonlyMap<string, T>,
     sameKind: ReadonlyMap<string, T>,
     otherKind: ReadonlyMap<string, unknown>,
   ) => {
-    const collides = collidesWith(sameKind)
+    const collides = createRefNameConflictCheck(sameKind)
     return [...refs].filter(([name]) => sameKind.has(name) || !(otherKind.has(name) || collides(name)))
   }
   const releases = [...older.tags].filter(([tag]) => RELEASE_TAG.test(tag))
@@ -132,7 +132,7 @@ export function withoutReplaced(older: Refs, newer: Refs): Refs {
 }
 
 /** Returns a check for whether a name conflicts with one in `refs`. Git cannot have both `a` and `a/b`. */
-export function collidesWith(refs: ReadonlyMap<string, unknown>): (name: string) => boolean {
+export function createRefNameConflictCheck(refs: ReadonlyMap<string, unknown>): (name: string) => boolean {
   const parentsOf = (name: string): string[] => Array.from(name.matchAll(/\//g), ({ index }) => name.slice(0, index))
   const parents = new Set([...refs.keys()].flatMap(parentsOf))
   return (name) => parents.has(name) || parentsOf(name).some((parent) => refs.has(parent))

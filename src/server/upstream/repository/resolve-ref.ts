@@ -1,21 +1,28 @@
-import { findRemoteRef } from '../../../terraform/protocol/module-source.ts'
-import type { FoundRef } from '../repository-copies.ts'
-import { listRefs, localGit, readHead } from './local-git.ts'
-import { BUNDLED_REFS, objectsOf, parseOtherRefs, parseRefs } from './refs.ts'
-import { readRefsDate } from './refs-date.ts'
+import { resolveRemoteTrackingRef } from '../../../terraform/protocol/module-source.ts'
+import type { GitRefLookupResult } from '../repository-copies.ts'
+import { createLocalGitRunner, readDefaultBranch, runGitShowRef } from './local-git.ts'
+import { GIT_BUNDLE_REF_ARGS, mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs } from './refs.ts'
+import { readRefsSeenAt } from './refs-date.ts'
 
 /**
  * Implements `GitRepositoryStore.resolve` for the repository in a directory.
  * @throws GitFailed
  */
-export async function resolveRef(cwd: string, ref: string, signal: AbortSignal): Promise<FoundRef | undefined> {
-  const git = localGit(cwd, signal)
+export async function resolveLocalGitRef(
+  cwd: string,
+  ref: string,
+  signal: AbortSignal,
+): Promise<GitRefLookupResult | undefined> {
+  const git = createLocalGitRunner(cwd, signal)
   // First, so that an update in between cannot make an old commit look new.
-  const date = await readRefsDate(cwd)
+  const date = await readRefsSeenAt(cwd)
   const dated = date === undefined ? {} : { seenAt: new Date(date).toISOString() }
-  const [listing, head] = await Promise.all([listRefs(git, cwd), readHead(git, cwd)])
-  const commits = new Map([...objectsOf(parseRefs(listing), 'commit'), ...parseOtherRefs(listing)])
-  const remote = findRemoteRef(ref)
+  const [listing, head] = await Promise.all([runGitShowRef(git, cwd), readDefaultBranch(git, cwd)])
+  const commits = new Map([
+    ...mapRefsToObjectIds(parseBranchesAndTags(listing), 'commit'),
+    ...parseNonBranchNonTagRefs(listing),
+  ])
+  const remote = resolveRemoteTrackingRef(ref)
   const full = [ref, `refs/${ref}`]
   // A clone has all tags under their own names, but of the branches only the default one.
   const inClone = [
@@ -43,5 +50,5 @@ export async function resolveRef(cwd: string, ref: string, signal: AbortSignal):
     (await git.run(['rev-list', '--max-count=1', commit, '--not', ...refs], { cwd })) === ''
   const isInClone = await isOn(['--branches', '--tags'])
   // The commits of a deleted or rebased branch stay in the copy, but neither a clone nor an export has them.
-  return isInClone || (await isOn(BUNDLED_REFS)) ? { ref: commit, commit, ...dated, isInClone } : undefined
+  return isInClone || (await isOn(GIT_BUNDLE_REF_ARGS)) ? { ref: commit, commit, ...dated, isInClone } : undefined
 }

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { GitFailed } from '../git/git-command.ts'
-import { type GitProcess, startGit } from '../git/git-process.ts'
+import { type GitProcess, startGitProcess } from '../git/git-process.ts'
 import type { UploadPackRequest } from '../repository-copies.ts'
-import { localEnvironment } from './local-git.ts'
+import { createOfflineGitEnvironment } from './local-git.ts'
 
 /** Git's error messages for a repository with damaged files. */
 const DAMAGE =
@@ -14,7 +14,7 @@ const MAX_TAIL = 4_096
  * `onDamage` is called before the response ends. It returns whether the damage is real, because git also echoes what a
  * client has sent.
  */
-export async function answerUploadPack(
+export async function runGitUploadPack(
   directory: string,
   { body, protocol, signal }: UploadPackRequest,
   onDamage: () => Promise<boolean>,
@@ -22,9 +22,9 @@ export async function answerUploadPack(
   const args = ['upload-pack', '--strict', '--stateless-rpc', '--timeout=60']
   await using opened = new AsyncDisposableStack()
   const git = opened.use(
-    await startGit([...args, ...(body === undefined ? ['--advertise-refs'] : []), directory], {
+    await startGitProcess([...args, ...(body === undefined ? ['--advertise-refs'] : []), directory], {
       cwd: directory,
-      env: { ...localEnvironment(), ...(protocol === undefined ? {} : { GIT_PROTOCOL: protocol }) },
+      env: { ...createOfflineGitEnvironment(), ...(protocol === undefined ? {} : { GIT_PROTOCOL: protocol }) },
       signal,
     }),
   )

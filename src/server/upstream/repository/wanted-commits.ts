@@ -1,10 +1,10 @@
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
-import { fetchObjects, isMissingCommit, type Remote } from './copy-update.ts'
-import { listRefs, succeeds, writeRefs } from './local-git.ts'
-import { KEPT_REFS, parseOtherRefs } from './refs.ts'
+import { fetchGitObjects, type GitRemote, isMissingCommitError } from './copy-update.ts'
+import { gitCommandSucceeds, runGitShowRef, writeGitRefs } from './local-git.ts'
+import { parseNonBranchNonTagRefs, RETAINED_COMMIT_REF_PREFIX } from './refs.ts'
 
 /** What to fetch besides branches and tags. */
-export interface Wanted {
+export interface OffBranchFetchOptions {
   /** See `RepositoryUpdateOptions.wanted`. */
   readonly wanted: readonly string[]
   /** The refs of the remote that are neither branches nor tags, by their full names. */
@@ -20,38 +20,39 @@ export interface Wanted {
  * not have. Returns whether the copy changed.
  * @throws GitFailed
  */
-export async function fetchWanted(
-  remote: Remote,
+export async function fetchOffBranchCommits(
+  remote: GitRemote,
   cwd: string,
-  { wanted, listed, allowsUnlisted, isMirror }: Wanted,
+  { wanted, listed, allowsUnlisted, isMirror }: OffBranchFetchOptions,
 ): Promise<boolean> {
-  const own = parseOtherRefs(await listRefs(remote.git, cwd))
+  const own = parseNonBranchNonTagRefs(await runGitShowRef(remote.git, cwd))
   const listedIds = new Set(listed.values())
   const fetched = new Map<string, string>()
   for (const name of wanted) {
     const [ref, id] = isFullCommitId(name)
-      ? [KEPT_REFS + name, name]
+      ? [RETAINED_COMMIT_REF_PREFIX + name, name]
       : [name, isMirror ? await fetchNamed(remote, cwd, name) : listed.get(name)]
     if (id === undefined || own.get(ref) === id) continue
     // The copy may have the commit from a deleted branch, even if the remote no longer hands it out.
     const walk = ['rev-list', '--quiet', '--objects', `${id}^{commit}`, '--not', '--all']
-    const isHere = await succeeds(remote.git.run(walk, { cwd }))
+    const isHere = await gitCommandSucceeds(remote.git.run(walk, { cwd }))
     if (!(isHere || allowsUnlisted || listedIds.has(id))) continue
     try {
-      if (!isHere) await fetchObjects(remote, cwd, new Set([id]))
+      if (!isHere) await fetchGitObjects(remote, cwd, new Set([id]))
       fetched.set(ref, id)
     } catch (error) {
-      if (!isMissingCommit(error)) throw error
+      if (!isMissingCommitError(error)) throw error
     }
   }
   if (fetched.size === 0) return false
-  await writeRefs(remote.git, cwd, fetched)
+  await writeGitRefs(remote.git, cwd, fetched)
   await remote.git.run(['pack-refs', '--all'], { cwd })
   return true
 }
 
 /** Fetches the commit of a ref, and changes no ref. Undefined if that fails. */
-async function fetchNamed({ git, url }: Remote, cwd: string, ref: string): Promise<string | undefined> {
-  if (!(await succeeds(git.run(['fetch', '--quiet', '--no-tags', '--', url.href, ref], { cwd })))) return undefined
+async function fetchNamed({ git, url }: GitRemote, cwd: string, ref: string): Promise<string | undefined> {
+  if (!(await gitCommandSucceeds(git.run(['fetch', '--quiet', '--no-tags', '--', url.href, ref], { cwd }))))
+    return undefined
   return (await git.run(['rev-parse', 'FETCH_HEAD'], { cwd })).trim()
 }

@@ -1,11 +1,19 @@
-import { evaluate, findDefinition } from '../evaluation.ts'
-import { type Expression, type HclBlock, isKind } from '../hcl-body.ts'
-import { originAt, orUnknown, type Reading } from '../needs.ts'
-import type { Directory } from '../source-tree.ts'
-import { asList, asObject, asString, attempt, memberOrNull, NotConstant, type Value } from '../value.ts'
-import { ARGUMENT_VARIABLES, isUpgrade, listArguments } from '../variable-arguments.ts'
-import type { VariableType } from '../variable-types.ts'
-import { argumentOf, argumentsOf, type Layer, terraformBlocksOf } from './layers.ts'
+import { evaluateExpression, findDefiningExpression } from '../evaluation.ts'
+import { type HclBlock, type HclExpression, isExpressionKind } from '../hcl-body.ts'
+import { evaluateOrReport, locateRequirement, type RequirementScan } from '../needs.ts'
+import type { SourceDirectory } from '../source-tree.ts'
+import {
+  asHclList,
+  asHclObject,
+  asHclString,
+  getMemberOrNull,
+  type HclValue,
+  NotConstant,
+  tryEvaluate,
+} from '../value.ts'
+import { isUpgradeFlag, listInitArgsFromEnv, TF_CLI_ARGS_VARIABLES } from '../variable-arguments.ts'
+import type { VariableTypeConstraint } from '../variable-types.ts'
+import { evaluateLayerArgument, getBlockArguments, getTerraformSubblocks, type TerragruntLayer } from './layers.ts'
 import { readVariableFile } from './variable-file.ts'
 
 /** The hooks that run before `init`, by their commands. */
@@ -16,15 +24,15 @@ const EARLY_HOOKS = {
 const CONFIGURATION_NAME = /\.(?:tf|tofu|tfvars|terraform\.lock)\b/
 
 /** What the `extra_arguments` blocks of a unit give to `init`. */
-export class InitArguments {
-  readonly #unit: Directory
-  readonly #blocks: ReturnType<typeof terraformBlocksOf>
+export class TerragruntInitArguments {
+  readonly #unit: SourceDirectory
+  readonly #blocks: ReturnType<typeof getTerraformSubblocks>
 
   /** Relative paths of variable files begin at `unit`. */
-  constructor(unit: Directory, layers: readonly Layer[]) {
+  constructor(unit: SourceDirectory, layers: readonly TerragruntLayer[]) {
     this.#unit = unit
-    this.#blocks = terraformBlocksOf(layers, 'extra_arguments').filter(({ layer, block }) =>
-      mayRunFor(['init'], () => argumentOf(layer, 'commands', block.body)),
+    this.#blocks = getTerraformSubblocks(layers, 'extra_arguments').filter(({ layer, block }) =>
+      mayRunFor(['init'], () => evaluateLayerArgument(layer, 'commands', block.body)),
     )
   }
 
@@ -32,19 +40,19 @@ export class InitArguments {
   get upgrades(): boolean {
     return this.#blocks.some(({ layer, block }) => {
       const written = block.body.attributes.get('arguments')?.value ?? null
-      const isComputed = !isKind(written, 'list')
+      const isComputed = !isExpressionKind(written, 'list')
       const values = isComputed
-        ? attempt(() => asList(evaluate(written, layer.scope) ?? []))
+        ? tryEvaluate(() => asHclList(evaluateExpression(written, layer.scope) ?? []))
         : written.items.map(({ value }) => value)
-      const more = attempt(() => listArguments(new Map(getCliArgsVariables(argumentsOf(block, layer)))))
-      return [values, more].some((args) => args instanceof NotConstant || args.some(isUpgrade))
+      const more = tryEvaluate(() => listInitArgsFromEnv(new Map(getCliArgsVariables(getBlockArguments(block, layer)))))
+      return [values, more].some((args) => args instanceof NotConstant || args.some(isUpgradeFlag))
     })
   }
 
   /** The value from the last `-var` or variable file that sets it. @throws NotConstant */
-  variable(name: string, type: VariableType): Value | undefined {
+  variable(name: string, type: VariableTypeConstraint): HclValue | undefined {
     for (const { settings, layer, block } of this.#settings()) {
-      const list = (setting: string) => asList(memberOrNull(settings, setting) ?? []).map(asString)
+      const list = (setting: string) => asHclList(getMemberOrNull(settings, setting) ?? []).map(asHclString)
       const args = evaluateArguments(name, layer, block).flatMap(
         (arg) => /^(--?var(?:-file)?)=(.*)$/s.exec(arg)?.slice(1) ?? arg,
       )
@@ -66,8 +74,8 @@ export class InitArguments {
   /** The value that `env_vars` gives a variable. @throws NotConstant */
   environmentVariable(name: string): string | undefined {
     for (const { settings } of this.#settings()) {
-      const value = memberOrNull(memberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
-      if (value !== null) return asString(value)
+      const value = getMemberOrNull(getMemberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
+      if (value !== null) return asHclString(value)
     }
     return undefined
   }
@@ -79,10 +87,10 @@ export class InitArguments {
   }
 
   /** The last block first. */
-  *#settings(): Generator<{ settings: Value; layer: Layer; block: HclBlock }> {
+  *#settings(): Generator<{ settings: HclValue; layer: TerragruntLayer; block: HclBlock }> {
     for (const { layer, block } of this.#blocks.toReversed()) {
-      const settings = asObject(argumentsOf(block, layer))
-      if (asList(memberOrNull(settings, 'commands')).includes('init')) yield { settings, layer, block }
+      const settings = asHclObject(getBlockArguments(block, layer))
+      if (asHclList(getMemberOrNull(settings, 'commands')).includes('init')) yield { settings, layer, block }
     }
   }
 
@@ -96,42 +104,52 @@ export class InitArguments {
 }
 
 /** Reports the hooks that name a configuration file and run before `init`, because they may write that file. */
-export function reportHooks({ tree }: Directory, layers: readonly Layer[], scan: Reading): void {
+export function reportPreInitHooks(
+  { tree }: SourceDirectory,
+  layers: readonly TerragruntLayer[],
+  scan: RequirementScan,
+): void {
   for (const [type, commands] of Object.entries(EARLY_HOOKS)) {
-    for (const { layer, block } of terraformBlocksOf(layers, type)) {
-      const command: Expression = block.body.attributes.get('execute')?.value ?? null
+    for (const { layer, block } of getTerraformSubblocks(layers, type)) {
+      const command: HclExpression = block.body.attributes.get('execute')?.value ?? null
       if (!CONFIGURATION_NAME.test(JSON.stringify(command))) continue
-      if (!mayRunFor(commands, () => argumentOf(layer, 'commands', block.body))) continue
-      orUnknown(`the hook "${block.labels[0]}"`, originAt({ tree, path: layer.path }, block.line, scan), scan, () => {
-        throw new NotConstant('it may change configuration files before init, and commands are never run')
-      })
+      if (!mayRunFor(commands, () => evaluateLayerArgument(layer, 'commands', block.body))) continue
+      evaluateOrReport(
+        `the hook "${block.labels[0]}"`,
+        locateRequirement({ tree, path: layer.path }, block.line, scan),
+        scan,
+        () => {
+          throw new NotConstant('it may change configuration files before init, and commands are never run')
+        },
+      )
     }
   }
 }
 
 /** The `arguments` of a block. An argument is not evaluated if its literal prefix cannot set `variable`. */
-function evaluateArguments(variable: string, layer: Layer, { body }: HclBlock): string[] {
-  const { expression, scope } = findDefinition({
+function evaluateArguments(variable: string, layer: TerragruntLayer, { body }: HclBlock): string[] {
+  const { expression, scope } = findDefiningExpression({
     expression: body.attributes.get('arguments')?.value ?? null,
     scope: layer.scope,
   })
-  if (!isKind(expression, 'list')) return asList(evaluate(expression, scope) ?? []).map(asString)
+  if (!isExpressionKind(expression, 'list'))
+    return asHclList(evaluateExpression(expression, scope) ?? []).map(asHclString)
   return expression.items.map(({ value }) => {
-    const [start] = isKind(value, 'template') ? value.parts : []
+    const [start] = isExpressionKind(value, 'template') ? value.parts : []
     const [literal, key = variable] = (typeof start === 'string' && /^(?:--?var=)?([\w-]+)=/.exec(start)) || []
     return literal === undefined || key === variable || /^--?var(?:-file)?$/.test(key)
-      ? asString(evaluate(value, scope))
+      ? asHclString(evaluateExpression(value, scope))
       : literal
   })
 }
 
-function getCliArgsVariables(settings: Value): [string, string][] {
-  return ARGUMENT_VARIABLES.flatMap((name) => {
-    const value = memberOrNull(memberOrNull(settings, 'env_vars'), name)
-    return value === null ? [] : [[name, asString(value)]]
+function getCliArgsVariables(settings: HclValue): [string, string][] {
+  return TF_CLI_ARGS_VARIABLES.flatMap((name) => {
+    const value = getMemberOrNull(getMemberOrNull(settings, 'env_vars'), name)
+    return value === null ? [] : [[name, asHclString(value)]]
   })
 }
 
-function mayRunFor(commands: readonly string[], listed: () => Value): boolean {
-  return attempt(() => commands.some((command) => asList(listed()).includes(command))) !== false
+function mayRunFor(commands: readonly string[], listed: () => HclValue): boolean {
+  return tryEvaluate(() => commands.some((command) => asHclList(listed()).includes(command))) !== false
 }

@@ -1,18 +1,23 @@
-import { type Definition, evaluate, findDefinition, type Scope } from '../evaluation.ts'
-import { metered } from '../evaluation-budget.ts'
-import { type Expression, isKind } from '../hcl-body.ts'
-import { asBoolean, attempt, NotConstant, type Value } from '../value.ts'
+import {
+  type EvaluationScope,
+  evaluateExpression,
+  findDefiningExpression,
+  type ScopedExpression,
+} from '../evaluation.ts'
+import { withEvaluationBudget } from '../evaluation-budget.ts'
+import { type HclExpression, isExpressionKind } from '../hcl-body.ts'
+import { asHclBoolean, type HclValue, NotConstant, tryEvaluate } from '../value.ts'
 
 /**
  * One combination of outcomes for the unknown conditions of a unit. Conditions about the same value are consistent:
  * once `local.stage == "test"` is assumed, `local.stage == "live"` is false.
  */
-export class Assumptions {
+export class ConditionAssumptions {
   /** The outcomes that were chosen, in order. */
   readonly #choices: boolean[]
   #chosen = 0
   /** For each unknown expression, whether it equals the values that it was compared with. */
-  readonly #facts = new Map<Scope, Map<string, Map<Value, boolean>>>()
+  readonly #facts = new Map<EvaluationScope, Map<string, Map<HclValue, boolean>>>()
   /** Why the first assumption was necessary. */
   cause: NotConstant | undefined
 
@@ -21,36 +26,38 @@ export class Assumptions {
   }
 
   /** The next combination to try after this one was used, or undefined if this was the last. */
-  next(): Assumptions | undefined {
+  next(): ConditionAssumptions | undefined {
     const last = this.#choices.lastIndexOf(true)
-    return last < 0 ? undefined : new Assumptions([...this.#choices.slice(0, last), false])
+    return last < 0 ? undefined : new ConditionAssumptions([...this.#choices.slice(0, last), false])
   }
 
   /** The value of a condition, or else an assumption about it. @throws NotConstant if the evaluation takes too long */
-  holds(condition: Definition): boolean {
-    const known = attempt(() => asBoolean(evaluate(condition.expression, condition.scope)))
+  holds(condition: ScopedExpression): boolean {
+    const known = tryEvaluate(() => asHclBoolean(evaluateExpression(condition.expression, condition.scope)))
     if (!(known instanceof NotConstant)) return known
     this.cause ??= known
-    return metered(() => this.#assume(findDefinition(condition)))
+    return withEvaluationBudget(() => this.#assume(findDefiningExpression(condition)))
   }
 
-  #assume({ expression, scope }: Definition): boolean {
-    const holds = (part: Expression) => this.holds({ expression: part, scope })
-    if (isKind(expression, 'condition')) return holds(holds(expression.test) ? expression.yes : expression.no)
-    if (isKind(expression, 'operation')) {
+  #assume({ expression, scope }: ScopedExpression): boolean {
+    const holds = (part: HclExpression) => this.holds({ expression: part, scope })
+    if (isExpressionKind(expression, 'condition')) return holds(holds(expression.test) ? expression.yes : expression.no)
+    if (isExpressionKind(expression, 'operation')) {
       const { operator, left, right } = expression
       if (operator === '&&') return holds(left) && holds(right)
       if (operator === '||') return holds(left) || holds(right)
       if (/^[=!]=$/.test(operator) && (right === null || typeof right !== 'object'))
-        return this.#equals(findDefinition({ expression: left, scope }), right) === (operator === '==')
+        return this.#equals(findDefiningExpression({ expression: left, scope }), right) === (operator === '==')
     }
     return this.#equals({ expression, scope }, true)
   }
 
-  #equals({ expression, scope }: Definition, value: Value): boolean {
-    const key = metered(() => JSON.stringify(expression, (name, part) => (name === 'line' ? undefined : part)))
-    const inScope = this.#facts.get(scope) ?? new Map<string, Map<Value, boolean>>()
-    const facts = inScope.get(key) ?? new Map<Value, boolean>()
+  #equals({ expression, scope }: ScopedExpression, value: HclValue): boolean {
+    const key = withEvaluationBudget(() =>
+      JSON.stringify(expression, (name, part) => (name === 'line' ? undefined : part)),
+    )
+    const inScope = this.#facts.get(scope) ?? new Map<string, Map<HclValue, boolean>>()
+    const facts = inScope.get(key) ?? new Map<HclValue, boolean>()
     this.#facts.set(scope, inScope.set(key, facts))
     const isEqual = facts.get(value) ?? (![...facts.values()].includes(true) && this.#choose())
     facts.set(value, isEqual)

@@ -1,20 +1,20 @@
 import { posix } from 'node:path'
-import { kindOfFile } from '../file-names.ts'
-import { blocksOf } from '../hcl-body.ts'
-import { originAt, orUnknown, type Reading } from '../needs.ts'
-import { type Directory, joinPath, parentOf, SourceTree } from '../source-tree.ts'
-import { asList, asString, NotConstant, type Value } from '../value.ts'
-import type { GeneratedFile, GeneratedFiles } from './generate.ts'
-import { argumentOf, type Layer } from './layers.ts'
+import { getTerraformFileKind } from '../file-names.ts'
+import { getBlocksOfType } from '../hcl-body.ts'
+import { evaluateOrReport, locateRequirement, type RequirementScan } from '../needs.ts'
+import { getParentPath, joinSourcePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { asHclList, asHclString, type HclValue, NotConstant } from '../value.ts'
+import type { GeneratedFile, GeneratedFilesByPath } from './generate.ts'
+import { evaluateLayerArgument, type TerragruntLayer } from './layers.ts'
 
 const MAX_WILDCARDS = 4
 
 /** What Terragrunt puts together in its cache before it runs `init` there. */
-export interface CopyParts {
-  readonly module: Directory
+export interface UnitOverlayParts {
+  readonly module: SourceDirectory
   /** Copied over the module, with its subdirectories. */
-  readonly unit: Directory
-  readonly generated: GeneratedFiles
+  readonly unit: SourceDirectory
+  readonly generated: GeneratedFilesByPath
   /** True for a file that is left out, by its path from the unit or the module. */
   readonly isExcluded: (path: string, from: 'unit' | 'module') => boolean
 }
@@ -23,13 +23,13 @@ export interface CopyParts {
  * The module's directory after Terragrunt has copied the unit over it and generated its files. It lists variable files
  * only if they are generated. Read the others in their own tree, which tracks the values to send to the mirror.
  */
-export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Directory {
+export function overlayUnitOnModule({ module, unit, generated, isExcluded }: UnitOverlayParts): SourceDirectory {
   const { files } = module.tree
   const inside = (path: string) => posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
   const copiesOf = (path: string) => {
     const relative = inside(path)
     const copies = [
-      { from: 'unit', tree: unit.tree, path: joinPath(unit.path, relative) },
+      { from: 'unit', tree: unit.tree, path: joinSourcePath(unit.path, relative) },
       { from: 'module', tree: module.tree, path },
     ] as const
     return copies.slice(`${relative}/`.startsWith('../') ? 1 : 0).filter(({ from }) => !isExcluded(relative, from))
@@ -40,7 +40,11 @@ export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Di
     return file?.action === 'yield' && findCopy(path) !== undefined ? undefined : file
   }
   const routed =
-    <T>(ofGenerated: (file: GeneratedFile) => T, ofCopy: (copy: Directory) => T, otherwise: (path: string) => T) =>
+    <T>(
+      ofGenerated: (file: GeneratedFile) => T,
+      ofCopy: (copy: SourceDirectory) => T,
+      otherwise: (path: string) => T,
+    ) =>
     (path: string) => {
       const file = findGenerated(path)
       const copy = file === undefined ? findCopy(path) : undefined
@@ -55,14 +59,17 @@ export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Di
         const found = await copy.tree.files.list(copy.path)
         exists ||= found !== undefined
         for (const name of found ?? []) {
-          if (kindOfFile(name) !== 'variables' && !isExcluded(inside(joinPath(directory, name)), copy.from))
+          if (
+            getTerraformFileKind(name) !== 'variables' &&
+            !isExcluded(inside(joinSourcePath(directory, name)), copy.from)
+          )
             names.add(name)
         }
       }
       for (const [path, { action }] of generated) {
-        if (parentOf(joinPath(module.path, path)) !== directory) continue
+        if (getParentPath(joinSourcePath(module.path, path)) !== directory) continue
         if (action === 'remove') names.delete(posix.basename(path))
-        else if (findGenerated(joinPath(module.path, path))) names.add(posix.basename(path))
+        else if (findGenerated(joinSourcePath(module.path, path))) names.add(posix.basename(path))
       }
       return exists || names.size > 0 ? [...names] : undefined
     },
@@ -99,17 +106,24 @@ export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Di
  * Returns a test for whether `exclude_from_copy` matches a path or one of its parents. Reports patterns that cannot be
  * evaluated.
  */
-export function readExclusions(
-  { tree }: Directory,
-  layers: readonly Layer[],
-  scan: Reading,
+export function readCopyExclusions(
+  { tree }: SourceDirectory,
+  layers: readonly TerragruntLayer[],
+  scan: RequirementScan,
 ): (path: string) => boolean {
-  const blocks = layers.flatMap((layer) => blocksOf(layer.body, 'terraform').map((block) => ({ layer, block })))
+  const blocks = layers.flatMap((layer) => getBlocksOfType(layer.body, 'terraform').map((block) => ({ layer, block })))
   // In a shallow merge, Terragrunt keeps the list of the included file even if that has none.
   const merged = blocks.filter((_, index) => blocks.slice(0, index).every(({ layer }) => layer.isDeep))
   const patterns = merged.flatMap(({ layer, block }) => {
-    const read = () => asList(argumentOf(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
-    return orUnknown('exclude_from_copy', originAt({ tree, path: layer.path }, block.line, scan), scan, read) ?? []
+    const read = () => asHclList(evaluateLayerArgument(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
+    return (
+      evaluateOrReport(
+        'exclude_from_copy',
+        locateRequirement({ tree, path: layer.path }, block.line, scan),
+        scan,
+        read,
+      ) ?? []
+    )
   })
   // Unlike those of Node.js, Terragrunt's wildcards match a leading dot.
   const matches = (path: string, pattern: string) =>
@@ -118,8 +132,8 @@ export function readExclusions(
 }
 
 /** The matcher backtracks, so a long pattern could block the process. */
-function checkPattern(pattern: Value): string {
-  const text = joinPath('', asString(pattern))
+function checkPattern(pattern: HclValue): string {
+  const text = joinSourcePath('', asHclString(pattern))
   if (text.split(/\*+|,/).length > MAX_WILDCARDS + 1 || /\(|\{.*\.\./.test(text))
     throw new NotConstant('a pattern is too complex')
   return text

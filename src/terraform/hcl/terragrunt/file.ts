@@ -1,24 +1,38 @@
-import { lazyObject, type Scope } from '../evaluation.ts'
+import { createLazyHclObject, type EvaluationScope } from '../evaluation.ts'
 import { FileFault } from '../file-fault.ts'
-import { blocksOf, type HclBlock, type HclBody } from '../hcl-body.ts'
-import type { JsonSchema } from '../json-syntax.ts'
-import { fileFunctions } from '../module-scope.ts'
-import { joinPath, parentOf, type SourceTree } from '../source-tree.ts'
+import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
+import type { HclJsonBlockSchema } from '../json-syntax.ts'
+import { createHclFileFunctions } from '../module-scope.ts'
+import { getParentPath, joinSourcePath, type SourceTree } from '../source-tree.ts'
 import {
-  asBoolean,
-  asNumber,
-  asObject,
-  asString,
-  lazy,
+  asHclBoolean,
+  asHclNumber,
+  asHclObject,
+  asHclString,
+  createHclObject,
+  type HclObjectValue,
+  type HclValue,
+  lazyValue,
   NotConstant,
-  type ObjectValue,
-  objectOf,
-  type Value,
 } from '../value.ts'
-import { exists, fail, MISSING_FILE, type TerragruntContext, terragruntFunctions, unavailable } from './functions.ts'
-import { argumentOf, argumentsOf, findInput, findSetting, generateSettingsOf, type Layer } from './layers.ts'
+import {
+  createTerragruntFunctions,
+  MISSING_FILE_REMEDY,
+  type TerragruntContext,
+  throwEvaluationError,
+  throwFileNotSent,
+  visibleFileExists,
+} from './functions.ts'
+import {
+  evaluateLayerArgument,
+  findTerragruntInput,
+  findTerragruntSetting,
+  getBlockArguments,
+  listGenerateBlocks,
+  type TerragruntLayer,
+} from './layers.ts'
 
-const SCHEMA: JsonSchema = {
+const SCHEMA: HclJsonBlockSchema = {
   terraform: {
     labels: 0,
     blocks: { extra_arguments: { labels: 1 }, before_hook: { labels: 1 }, after_hook: { labels: 1 } },
@@ -56,10 +70,10 @@ const OTHER_SETTINGS = [
 ]
 
 /** A Terragrunt configuration file. Only functions without side effects are evaluated: nothing is ever run. */
-export class TerragruntFile implements Layer {
+export class TerragruntFile implements TerragruntLayer {
   readonly path: string
   readonly body: HclBody
-  readonly scope: Scope
+  readonly scope: EvaluationScope
   readonly #context: TerragruntContext
   readonly #tree: SourceTree
   readonly #included = new Map<HclBlock, TerragruntFile>()
@@ -71,26 +85,26 @@ export class TerragruntFile implements Layer {
     this.body = tree.memoize(`terragrunt ${path}`, () => tree.retain(tree.parse(path, SCHEMA)))
     this.#context = context
     this.#tree = tree
-    const locals = blocksOf(this.body, 'locals').flatMap(({ body }) => [...body.attributes])
-    const own = terragruntFunctions(context, {
+    const locals = getBlocksOfType(this.body, 'locals').flatMap(({ body }) => [...body.attributes])
+    const own = createTerragruntFunctions(context, {
       scope: () => this.scope,
       parentDirectory: (name) => this.#parentDirectory(name),
       readConfig: (named, fallback) => this.#readConfig(named, fallback),
     })
     this.scope = {
-      names: objectOf({
-        local: lazy(() => lazyObject(locals, () => this.scope)),
-        include: lazy(() => this.#exposed()),
-        feature: lazy(() => this.#features()),
+      names: createHclObject({
+        local: lazyValue(() => createLazyHclObject(locals, () => this.scope)),
+        include: lazyValue(() => this.#exposed()),
+        feature: lazyValue(() => this.#features()),
         values: context.values,
       }),
-      functions: { ...fileFunctions({ tree: context.visible, path: parentOf(path) }), ...own },
+      functions: { ...createHclFileFunctions({ tree: context.visible, path: getParentPath(path) }), ...own },
     }
   }
 
   /** Its `include` blocks. Included files cannot include others. */
   get includes(): HclBlock[] {
-    return this.#context.isIncluded ? [] : blocksOf(this.body, 'include')
+    return this.#context.isIncluded ? [] : getBlocksOfType(this.body, 'include')
   }
 
   /** The file that an `include` block names. @throws NotConstant */
@@ -102,14 +116,14 @@ export class TerragruntFile implements Layer {
   }
 
   /** The layer that an `include` block adds to this file, unless it is not merged. @throws NotConstant */
-  layersOf(block: HclBlock): Layer[] {
+  layersOf(block: HclBlock): TerragruntLayer[] {
     const { path, body, scope } = this.included(block)
-    const strategy = argumentOf(this, 'merge_strategy', block.body)
+    const strategy = evaluateLayerArgument(this, 'merge_strategy', block.body)
     return strategy === 'no_merge' ? [] : [{ path, body, scope, isDeep: strategy === 'deep' }]
   }
 
   #includedPath({ body }: HclBlock): string {
-    return this.#tree.resolve(this.#context.directory.path, asString(argumentOf(this, 'path', body)))
+    return this.#tree.resolve(this.#context.directory.path, asHclString(evaluateLayerArgument(this, 'path', body)))
   }
 
   #open(path: string, context: TerragruntContext): TerragruntFile {
@@ -120,37 +134,39 @@ export class TerragruntFile implements Layer {
       const place = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
       const isMissing = context.visible.files.exists?.(path) === false
       throw isMissing
-        ? new NotConstant(`${place} does not exist`, MISSING_FILE)
+        ? new NotConstant(`${place} does not exist`, MISSING_FILE_REMEDY)
         : new NotConstant(`${place}: ${error.message}`)
     }
   }
 
   /** The file as `include.NAME` and `read_terragrunt_config()` return it. */
-  #asValue(): ObjectValue {
-    const layers = lazy(() => [...this.includes.flatMap((block) => this.layersOf(block)), this])
+  #asValue(): HclObjectValue {
+    const layers = lazyValue(() => [...this.includes.flatMap((block) => this.layersOf(block)), this])
     const unknown = (name: string) => (): never => {
       throw new NotConstant(`it refers to ${name} of another file, which is not evaluated`)
     }
     const inputs = () => {
       const [only, ...more] = layers()
-      if (only !== undefined && more.length === 0) return argumentOf(only, 'inputs')
-      const names = layers().flatMap((layer) => [...asObject(argumentOf(layer, 'inputs') ?? new Map()).keys()])
-      return new Map(names.map((name) => [name, () => findInput(layers(), name) ?? null]))
+      if (only !== undefined && more.length === 0) return evaluateLayerArgument(only, 'inputs')
+      const names = layers().flatMap((layer) => [
+        ...asHclObject(evaluateLayerArgument(layer, 'inputs') ?? new Map()).keys(),
+      ])
+      return new Map(names.map((name) => [name, () => findTerragruntInput(layers(), name) ?? null]))
     }
-    const terraform = (layer: Layer) =>
-      blocksOf(layer.body, 'terraform').flatMap((block) => [...argumentsOf(block, layer)])
+    const terraform = (layer: TerragruntLayer) =>
+      getBlocksOfType(layer.body, 'terraform').flatMap((block) => [...getBlockArguments(block, layer)])
     return new Map([
-      ...PLAIN_SETTINGS.map((name) => [name, () => findSetting(layers(), name)] as const),
+      ...PLAIN_SETTINGS.map((name) => [name, () => findTerragruntSetting(layers(), name)] as const),
       ...OTHER_SETTINGS.map((name) => [name, unknown(name)] as const),
-      ...objectOf({
+      ...createHclObject({
         locals: () => this.scope.names.get('local')?.() ?? null,
-        inputs: lazy(inputs),
+        inputs: lazyValue(inputs),
         terraform: () => new Map(layers().flatMap(terraform)),
-        generate: lazy(
+        generate: lazyValue(
           () =>
             new Map(
               layers()
-                .flatMap(generateSettingsOf)
+                .flatMap(listGenerateBlocks)
                 .map(({ label, settings }) => [label, settings]),
             ),
         ),
@@ -158,26 +174,26 @@ export class TerragruntFile implements Layer {
     ])
   }
 
-  #exposed(): ObjectValue {
+  #exposed(): HclObjectValue {
     const bare = this.includes.find(({ labels }) => labels.length === 0)
     if (bare !== undefined && this.includes.length === 1) return this.included(bare).#asValue()
     return new Map(this.includes.map((block) => [block.labels[0] ?? '', () => this.included(block).#asValue()]))
   }
 
-  #features(): ObjectValue {
+  #features(): HclObjectValue {
     const files = [...this.includes.map((block) => this.included(block)), this]
     return new Map(
       files.flatMap((file) =>
-        blocksOf(file.body, 'feature').map(({ labels: [name = ''], body }) => [
+        getBlocksOfType(file.body, 'feature').map(({ labels: [name = ''], body }) => [
           name,
-          () => objectOf({ value: () => this.#feature(name, argumentOf(file, 'default', body)) }),
+          () => createHclObject({ value: () => this.#feature(name, evaluateLayerArgument(file, 'default', body)) }),
         ]),
       ),
     )
   }
 
   /** A value from the environment gets the type of the default. */
-  #feature(name: string, fallback: Value): Value {
+  #feature(name: string, fallback: HclValue): HclValue {
     const { environment } = this.#tree.files
     const flags = (environment?.get('TG_FEATURE') ?? environment?.get('TERRAGRUNT_FEATURE'))?.split(',') ?? []
     const given = flags
@@ -185,28 +201,40 @@ export class TerragruntFile implements Layer {
       ?.replace(/^[^=]*=/, '')
       .trim()
     if (given === undefined) return fallback
-    return typeof fallback === 'boolean' ? asBoolean(given) : typeof fallback === 'number' ? asNumber(given) : given
+    return typeof fallback === 'boolean'
+      ? asHclBoolean(given)
+      : typeof fallback === 'number'
+        ? asHclNumber(given)
+        : given
   }
 
   /** The directory of the included file: this one, or the one that the block `name` includes. */
-  #parentDirectory(name: Value | undefined): string {
+  #parentDirectory(name: HclValue | undefined): string {
     const { directory, isIncluded } = this.#context
     const block = this.includes.find(({ labels }) => name === undefined || labels[0] === name)
-    if (block !== undefined) return this.#tree.absolute(parentOf(this.#includedPath(block)))
-    return this.#tree.absolute(isIncluded ? parentOf(this.path) : directory.path)
+    if (block !== undefined) return this.#tree.absolute(getParentPath(this.#includedPath(block)))
+    return this.#tree.absolute(isIncluded ? getParentPath(this.path) : directory.path)
   }
 
-  #readConfig(written: string, fallback: Value | undefined): Value {
+  #readConfig(written: string, fallback: HclValue | undefined): HclValue {
     const tree = this.#tree
     const { directory, visible } = this.#context
     const named = tree.resolve(directory.path, written)
-    if (!exists(this.#context, named)) {
-      return fallback === undefined ? fail('read_terragrunt_config() does not find its file', MISSING_FILE) : fallback
+    if (!visibleFileExists(this.#context, named)) {
+      return fallback === undefined
+        ? throwEvaluationError('read_terragrunt_config() does not find its file', MISSING_FILE_REMEDY)
+        : fallback
     }
-    const inside = joinPath(named, 'terragrunt.hcl')
+    const inside = joinSourcePath(named, 'terragrunt.hcl')
     const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
-    if (visible.files.read(path) === undefined) unavailable()
-    const file = this.#open(path, { ...this.#context, directory: { tree, path: parentOf(path) }, isIncluded: false })
-    return path.endsWith('terragrunt.values.hcl') ? lazyObject(file.body.attributes, () => file.scope) : file.#asValue()
+    if (visible.files.read(path) === undefined) throwFileNotSent()
+    const file = this.#open(path, {
+      ...this.#context,
+      directory: { tree, path: getParentPath(path) },
+      isIncluded: false,
+    })
+    return path.endsWith('terragrunt.values.hcl')
+      ? createLazyHclObject(file.body.attributes, () => file.scope)
+      : file.#asValue()
   }
 }

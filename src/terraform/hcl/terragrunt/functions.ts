@@ -1,54 +1,55 @@
 import { posix } from 'node:path'
-import { type Definition, evaluate, type Scope } from '../evaluation.ts'
-import { parseTemplate } from '../expression-syntax.ts'
-import { FileFault, withinLimits } from '../file-fault.ts'
-import { type Functions, PURE_FUNCTIONS } from '../functions.ts'
-import type { Directory, SourceTree } from '../source-tree.ts'
-import { asObject, asString, EvaluationError, isObject, NotConstant, type Value } from '../value.ts'
+import { type EvaluationScope, evaluateExpression, type ScopedExpression } from '../evaluation.ts'
+import { parseHclTemplate } from '../expression-syntax.ts'
+import { FileFault, parseWithinLimits } from '../file-fault.ts'
+import { type HclFunctionTable, PURE_HCL_FUNCTIONS } from '../functions.ts'
+import type { SourceDirectory, SourceTree } from '../source-tree.ts'
+import { asHclObject, asHclString, EvaluationError, type HclValue, isHclObject, NotConstant } from '../value.ts'
 import { readVariableFile } from './variable-file.ts'
 
-export const MISSING_FILE = 'Add the missing file, or skip the unit with --exclude.'
+export const MISSING_FILE_REMEDY = 'Add the missing file, or skip the unit with --exclude.'
 
 /** The unit or stack that a file is evaluated for. */
 export interface TerragruntContext {
   /** What `get_terragrunt_dir()` returns, and where the search in parent directories begins. */
-  readonly directory: Directory
+  readonly directory: SourceDirectory
   /** The files of the same tree, as functions see them. */
   readonly visible: SourceTree
   /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
   readonly original: string
   /** The `values` that the stack passes to the unit. */
-  readonly values: () => Value
+  readonly values: () => HclValue
   /** True in a file that the unit includes. */
   readonly isIncluded?: boolean
 }
 
 /** What functions need of the file that calls them. */
 interface CallingFile {
-  readonly scope: () => Scope
-  readonly parentDirectory: (include: Value | undefined) => string
-  readonly readConfig: (path: string, fallback: Value | undefined) => Value
+  readonly scope: () => EvaluationScope
+  readonly parentDirectory: (include: HclValue | undefined) => string
+  readonly readConfig: (path: string, fallback: HclValue | undefined) => HclValue
 }
 
 /** The functions of Terragrunt that have no side effects. */
-export function terragruntFunctions(context: TerragruntContext, file: CallingFile): Functions {
+export function createTerragruntFunctions(context: TerragruntContext, file: CallingFile): HclFunctionTable {
   const { directory, original } = context
   const { tree } = directory
   const own = tree.absolute(directory.path)
   const relative = (from: string, to: string) => posix.relative(from, to) || '.'
-  const workTree = () => tree.files.location?.workTree ?? fail('the directory is not in a git work tree')
+  const workTree = () =>
+    tree.files.location?.workTree ?? throwEvaluationError('the directory is not in a git work tree')
   return {
-    abspath: (path) => posix.resolve(own, asString(path)),
+    abspath: (path) => posix.resolve(own, asHclString(path)),
     find_in_parent_folders: (name = '', fallback) =>
-      findInParentDirectories(context, asString(name) || 'terragrunt.hcl') ??
+      findInParentDirectories(context, asHclString(name) || 'terragrunt.hcl') ??
       fallback ??
-      fail('find_in_parent_folders() does not find its file', MISSING_FILE),
+      throwEvaluationError('find_in_parent_folders() does not find its file', MISSING_FILE_REMEDY),
     get_env(name, fallback) {
-      const value = tree.files.environment?.get(asString(name)) ?? fallback
+      const value = tree.files.environment?.get(asHclString(name)) ?? fallback
       if (value !== undefined) return value
       throw new NotConstant(
-        `it needs the environment variable ${asString(name)}`,
-        `Pass --env ${asString(name)}=VALUE.`,
+        `it needs the environment variable ${asHclString(name)}`,
+        `Pass --env ${asHclString(name)}=VALUE.`,
       )
     },
     get_original_terragrunt_dir: () => tree.absolute(original),
@@ -69,20 +70,21 @@ export function terragruntFunctions(context: TerragruntContext, file: CallingFil
     get_terraform_commands_that_need_parallelism: () => ['apply', 'plan', 'destroy'],
     get_terraform_commands_that_need_vars: () => ['apply', 'console', 'destroy', 'import', 'plan', 'push', 'refresh'],
     get_terragrunt_dir: () => own,
-    jsondecode: (text) => (isObject(text) ? text : (PURE_FUNCTIONS.jsondecode?.(text) ?? null)),
-    mark_as_read: asString,
+    jsondecode: (text) => (isHclObject(text) ? text : (PURE_HCL_FUNCTIONS.jsondecode?.(text) ?? null)),
+    mark_as_read: asHclString,
     path_relative_from_include: (name) => relative(own, file.parentDirectory(name)),
     path_relative_to_include: (name) => relative(file.parentDirectory(name), own),
-    read_terragrunt_config: (path, fallback) => file.readConfig(asString(path), fallback),
+    read_terragrunt_config: (path, fallback) => file.readConfig(asHclString(path), fallback),
     // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
     read_tfvars_file: (written) => {
-      const path = tree.resolve(directory.path, asString(written))
-      if (!exists(context, path)) fail('read_tfvars_file() does not find its file', MISSING_FILE)
+      const path = tree.resolve(directory.path, asHclString(written))
+      if (!visibleFileExists(context, path))
+        throwEvaluationError('read_tfvars_file() does not find its file', MISSING_FILE_REMEDY)
       return readVariableFile(tree.files, path)
     },
     templatefile: (path = null, variables = null) => {
-      const { expression, scope } = openTemplate(file.scope(), path, variables)
-      return evaluate(expression, scope)
+      const { expression, scope } = loadTemplateFile(file.scope(), path, variables)
+      return evaluateExpression(expression, scope)
     },
   }
 }
@@ -99,21 +101,25 @@ function findInParentDirectories(
     if (found) return candidate
     isCertain &&= found === false
   }
-  return isCertain ? undefined : unavailable()
+  return isCertain ? undefined : throwFileNotSent()
 }
 
 /** @throws NotConstant if the file may exist without having been sent */
-export function exists({ visible }: TerragruntContext, path: string): boolean {
-  return visible.files.exists?.(path) ?? unavailable()
+export function visibleFileExists({ visible }: TerragruntContext, path: string): boolean {
+  return visible.files.exists?.(path) ?? throwFileNotSent()
 }
 
 /** The template that `templatefile()` evaluates in `scope`, with its variables. @throws NotConstant */
-export function openTemplate({ functions = {} }: Scope, path: Value, variables: Value): Definition {
-  const text = asString(functions.file?.(path))
+export function loadTemplateFile(
+  { functions = {} }: EvaluationScope,
+  path: HclValue,
+  variables: HclValue,
+): ScopedExpression {
+  const text = asHclString(functions.file?.(path))
   try {
     return {
-      expression: withinLimits(text, () => parseTemplate(text)),
-      scope: { names: asObject(variables), functions },
+      expression: parseWithinLimits(text, () => parseHclTemplate(text)),
+      scope: { names: asHclObject(variables), functions },
     }
   } catch (error) {
     throw error instanceof FileFault
@@ -122,10 +128,10 @@ export function openTemplate({ functions = {} }: Scope, path: Value, variables: 
   }
 }
 
-export function unavailable(): never {
+export function throwFileNotSent(): never {
   throw new NotConstant('it needs a file that was not sent to the mirror')
 }
 
-export function fail(reason: string, remedy?: string): never {
+export function throwEvaluationError(reason: string, remedy?: string): never {
   throw new EvaluationError(reason, remedy)
 }

@@ -1,46 +1,51 @@
 import { posix } from 'node:path'
-import { LOCK_FILE } from '../lock-file.ts'
-import { followCall, readRootModule } from '../module-needs.ts'
-import type { Inputs, TypedInputs } from '../module-scope.ts'
-import { Needs, type Reading, readSeparately } from '../needs.ts'
-import { type Directory, filesInMemory, joinPath, SourceTree } from '../source-tree.ts'
-import { attempt, NotConstant } from '../value.ts'
-import { findVariableArgument } from '../variable-arguments.ts'
-import { VariableFiles } from '../variable-files.ts'
-import { InitArguments } from './arguments.ts'
-import { copyUnit, readExclusions } from './copy.ts'
-import { type GeneratedFiles, generateFiles } from './generate.ts'
-import { findInput, type Layer } from './layers.ts'
-import type { VisibleFiles } from './visible-files.ts'
+import { LOCK_FILE_NAME } from '../lock-file.ts'
+import { followModuleCall, scanRootModule } from '../module-needs.ts'
+import type { InputVariableLookup, TypedVariableLookup } from '../module-scope.ts'
+import { forkRequirementScan, InitRequirements, type RequirementScan } from '../needs.ts'
+import { createInMemoryFiles, joinSourcePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { NotConstant, tryEvaluate } from '../value.ts'
+import { findVarInCliArgs } from '../variable-arguments.ts'
+import { AutoLoadedTfvars } from '../variable-files.ts'
+import { TerragruntInitArguments } from './arguments.ts'
+import { overlayUnitOnModule, readCopyExclusions } from './copy.ts'
+import { type GeneratedFilesByPath, generateTerragruntFiles } from './generate.ts'
+import { findTerragruntInput, type TerragruntLayer } from './layers.ts'
+import type { TerragruntVisibleFiles } from './visible-files.ts'
 
-type VariableSource = Directory & { readonly isExcluded?: (file: string) => boolean }
+type VariableSource = SourceDirectory & { readonly isExcluded?: (file: string) => boolean }
 
 /** How Terragrunt runs `init` for a unit: in which files, and with which variables. */
-export class UnitInit {
-  readonly #unit: Directory
-  readonly #layers: readonly Layer[]
-  readonly #arguments: InitArguments
+export class TerragruntInitScanner {
+  readonly #unit: SourceDirectory
+  readonly #layers: readonly TerragruntLayer[]
+  readonly #arguments: TerragruntInitArguments
   readonly #upgrades: boolean
   readonly #isExcluded: (path: string) => boolean
-  readonly #outcomes: readonly GeneratedFiles[]
+  readonly #outcomes: readonly GeneratedFilesByPath[]
 
   /** Call this before the module is fetched, so that a scan that fetches nothing opens the same files. */
-  static async prepare(unit: Directory, layers: readonly Layer[], visible: VisibleFiles, scan: Reading) {
-    return new UnitInit(unit, layers, visible, scan, await generateFiles(unit, layers, scan))
+  static async prepare(
+    unit: SourceDirectory,
+    layers: readonly TerragruntLayer[],
+    visible: TerragruntVisibleFiles,
+    scan: RequirementScan,
+  ) {
+    return new TerragruntInitScanner(unit, layers, visible, scan, await generateTerragruntFiles(unit, layers, scan))
   }
 
   private constructor(
-    unit: Directory,
-    layers: readonly Layer[],
-    visible: VisibleFiles,
-    scan: Reading,
-    outcomes: readonly GeneratedFiles[],
+    unit: SourceDirectory,
+    layers: readonly TerragruntLayer[],
+    visible: TerragruntVisibleFiles,
+    scan: RequirementScan,
+    outcomes: readonly GeneratedFilesByPath[],
   ) {
     this.#unit = unit
     this.#layers = layers
-    this.#arguments = new InitArguments({ tree: visible.tree, path: unit.path }, layers)
+    this.#arguments = new TerragruntInitArguments({ tree: visible.tree, path: unit.path }, layers)
     this.#upgrades = this.#arguments.upgrades
-    this.#isExcluded = readExclusions(unit, layers, scan)
+    this.#isExcluded = readCopyExclusions(unit, layers, scan)
     this.#outcomes = outcomes
   }
 
@@ -48,15 +53,15 @@ export class UnitInit {
    * Reads the module with the unit's files, once for each outcome of unknown conditions. `subdirectory` is the part of
    * a local source after `//`, and undefined for a remote source.
    */
-  async read(module: Directory, scan: Reading, subdirectory?: string): Promise<void> {
-    const all: Needs[] = []
+  async read(module: SourceDirectory, scan: RequirementScan, subdirectory?: string): Promise<void> {
+    const all: InitRequirements[] = []
     for (const generated of this.#outcomes) all.push(await this.#readCopy(module, generated, scan, subdirectory))
     // Discard outcomes that the client would reject, unless it would reject all of them.
-    const countFaults = ({ problems }: Needs) => problems.filter(({ kind }) => kind !== 'unknown').length
+    const countFaults = ({ problems }: InitRequirements) => problems.filter(({ kind }) => kind !== 'unknown').length
     const fewest = Math.min(...all.map(countFaults))
     const isSeparate = all.length > 1 || this.#ignoresOwnLock()
     for (const { providers, locked, calls, problems, called } of all.filter((each) => countFaults(each) === fewest)) {
-      const { needs } = isSeparate ? readSeparately(scan) : scan
+      const { needs } = isSeparate ? forkRequirementScan(scan) : scan
       needs.providers.push(...providers)
       needs.locked.push(...locked)
       needs.calls.push(...calls)
@@ -64,30 +69,38 @@ export class UnitInit {
       for (const path of called) {
         const relative = posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
         if (module.tree === this.#unit.tree) needs.called.add(path)
-        if (!relative.startsWith('..')) needs.called.add(joinPath(this.#unit.path, relative))
+        if (!relative.startsWith('..')) needs.called.add(joinSourcePath(this.#unit.path, relative))
       }
     }
   }
 
   /** Reads the unit over an empty module, so that the files that it calls are sent before its real module is known. */
-  async openOwnFiles(scan: Reading): Promise<void> {
-    const needs = { ...new Needs(), called: scan.needs.called }
-    await this.read({ tree: new SourceTree(filesInMemory(new Map())), path: '' }, { ...scan, needs })
+  async openOwnFiles(scan: RequirementScan): Promise<void> {
+    const needs = { ...new InitRequirements(), called: scan.needs.called }
+    await this.read({ tree: new SourceTree(createInMemoryFiles(new Map())), path: '' }, { ...scan, needs })
   }
 
   #ignoresOwnLock(): boolean {
-    return this.#upgrades || this.#isExcluded(LOCK_FILE) || this.#outcomes.some((files) => files.has(LOCK_FILE))
+    return (
+      this.#upgrades || this.#isExcluded(LOCK_FILE_NAME) || this.#outcomes.some((files) => files.has(LOCK_FILE_NAME))
+    )
   }
 
-  async #readCopy(module: Directory, generated: GeneratedFiles, scan: Reading, subdirectory?: string): Promise<Needs> {
+  async #readCopy(
+    module: SourceDirectory,
+    generated: GeneratedFilesByPath,
+    scan: RequirementScan,
+    subdirectory?: string,
+  ): Promise<InitRequirements> {
     const unit = this.#unit
     const isExcluded = (path: string, from: 'unit' | 'module') => {
-      if (path === LOCK_FILE && this.#upgrades) return true
+      if (path === LOCK_FILE_NAME && this.#upgrades) return true
       if (from === 'unit') return this.#isExcluded(path)
-      return subdirectory !== undefined && this.#isExcluded(joinPath(subdirectory, path))
+      return subdirectory !== undefined && this.#isExcluded(joinSourcePath(subdirectory, path))
     }
-    const copy = copyUnit({ module, unit, generated, isExcluded })
-    const given: Inputs = (name) => this.#arguments.environmentVariable(name) ?? findInput(this.#layers, name)
+    const copy = overlayUnitOnModule({ module, unit, generated, isExcluded })
+    const given: InputVariableLookup = (name) =>
+      this.#arguments.environmentVariable(name) ?? findTerragruntInput(this.#layers, name)
     const sources: VariableSource[] = [
       { ...module, isExcluded: (file) => isExcluded(file, 'module') },
       { ...unit, isExcluded: (file) => isExcluded(file, 'unit') },
@@ -97,27 +110,34 @@ export class UnitInit {
       sources.slice(module.tree === unit.tree && module.path === unit.path ? 1 : 0),
     )
     const { environment } = unit.tree.files
-    const forced: TypedInputs = (name, type) => {
+    const forced: TypedVariableLookup = (name, type) => {
       const lowerPrecedence = () => {
-        const argument = findVariableArgument(name, this.#arguments.environment())
+        const argument = findVarInCliArgs(name, this.#arguments.environment())
         return argument === undefined ? inFiles(name) : type.read(argument)
       }
-      const value = attempt(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
+      const value = tryEvaluate(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
       if (!(value instanceof NotConstant)) return value
       // Not `TF_VAR_…`: arguments and variable files override that.
-      const declared = findVariableArgument(name, environment)
+      const declared = findVarInCliArgs(name, environment)
       const remedy = `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets.`
       if (declared === undefined) throw new NotConstant(value.message, value.remedy ?? remedy)
       return type.read(declared)
     }
     const { called } = scan.needs
-    const needs: Needs = { ...scan.needs, providers: [], locked: [], calls: [], problems: [], called: new Set() }
-    await readRootModule(copy, { ...scan, needs }, given, forced)
+    const needs: InitRequirements = {
+      ...scan.needs,
+      providers: [],
+      locked: [],
+      calls: [],
+      problems: [],
+      called: new Set(),
+    }
+    await scanRootModule(copy, { ...scan, needs }, given, forced)
     // Generated files cannot reach the repository by a relative path, so they use an absolute one.
     for (const { source, follow, version, ...origin } of needs.calls) {
       if (!posix.isAbsolute(source)) continue
       const relative = `./${posix.relative(unit.tree.absolute(unit.path), source)}`
-      await followCall(
+      await followModuleCall(
         { from: unit, source: relative, version, origin },
         { ...scan, needs: { ...needs, called } },
         follow,
@@ -133,9 +153,9 @@ export class UnitInit {
 }
 
 /** The mirror gets the variable files of a directory merged, so it cannot know which directory takes precedence. */
-async function readVariableFiles(directories: readonly VariableSource[]): Promise<Inputs> {
-  const all: VariableFiles[] = []
-  for (const each of directories) all.push(VariableFiles.of(each, (await each.tree.files.list(each.path)) ?? []))
+async function readVariableFiles(directories: readonly VariableSource[]): Promise<InputVariableLookup> {
+  const all: AutoLoadedTfvars[] = []
+  for (const each of directories) all.push(AutoLoadedTfvars.of(each, (await each.tree.files.list(each.path)) ?? []))
   return (name) => {
     const [value, ...others] = all
       .map((files, n) => files.get(name, directories[n]?.isExcluded))

@@ -1,78 +1,89 @@
-import { evaluate, lazyObject, type Scope } from '../evaluation.ts'
-import { blocksOf, type HclBlock, type HclBody } from '../hcl-body.ts'
-import { asObject, isObject, memberOrNull, type ObjectValue, type Value } from '../value.ts'
+import { createLazyHclObject, type EvaluationScope, evaluateExpression } from '../evaluation.ts'
+import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
+import { asHclObject, getMemberOrNull, type HclObjectValue, type HclValue, isHclObject } from '../value.ts'
 
 /** One of the configurations that Terragrunt merges for a unit. In a list of them, later ones override earlier ones. */
-export interface Layer {
+export interface TerragruntLayer {
   readonly path: string
   readonly body: HclBody
-  readonly scope: Scope
+  readonly scope: EvaluationScope
   /** It is included with `merge_strategy = "deep"`. */
   readonly isDeep?: boolean
 }
 
 /** The arguments of a block in a layer. */
-export function argumentsOf({ body }: HclBlock, { scope }: Layer): ObjectValue {
-  return lazyObject(body.attributes, () => scope)
+export function getBlockArguments({ body }: HclBlock, { scope }: TerragruntLayer): HclObjectValue {
+  return createLazyHclObject(body.attributes, () => scope)
 }
 
 /** The value of an argument of a layer, or of a block in it; null if it is not set. @throws NotConstant */
-export function argumentOf(layer: Layer, name: string, { attributes }: HclBody = layer.body): Value {
-  return evaluate(attributes.get(name)?.value ?? null, layer.scope)
+export function evaluateLayerArgument(
+  layer: TerragruntLayer,
+  name: string,
+  { attributes }: HclBody = layer.body,
+): HclValue {
+  return evaluateExpression(attributes.get(name)?.value ?? null, layer.scope)
 }
 
 /** The last value of an argument or of a block with that name; null if there is none. @throws NotConstant */
-export function findSetting(layers: readonly Layer[], name: string): Value {
+export function findTerragruntSetting(layers: readonly TerragruntLayer[], name: string): HclValue {
   for (const layer of layers.toReversed()) {
-    const [block] = blocksOf(layer.body, name)
-    const value = block === undefined ? argumentOf(layer, name) : argumentsOf(block, layer)
+    const [block] = getBlocksOfType(layer.body, name)
+    const value = block === undefined ? evaluateLayerArgument(layer, name) : getBlockArguments(block, layer)
     if (value !== null) return value
   }
   return null
 }
 
 /** The blocks of one type inside `terraform`. A block replaces an earlier one with the same label. */
-export function terraformBlocksOf(layers: readonly Layer[], type: string): { layer: Layer; block: HclBlock }[] {
+export function getTerraformSubblocks(
+  layers: readonly TerragruntLayer[],
+  type: string,
+): { layer: TerragruntLayer; block: HclBlock }[] {
   const all = layers.flatMap((layer) =>
-    blocksOf(layer.body, 'terraform').flatMap(({ body }) => blocksOf(body, type).map((block) => ({ layer, block }))),
+    getBlocksOfType(layer.body, 'terraform').flatMap(({ body }) =>
+      getBlocksOfType(body, type).map((block) => ({ layer, block })),
+    ),
   )
   return [...new Map(all.map((each) => [each.block.labels[0], each])).values()]
 }
 
 /** The `generate` blocks of a layer, and the members of its `generate` attribute. @throws NotConstant */
-export function generateSettingsOf(layer: Layer): { label: string; line: number; settings: () => Value }[] {
+export function listGenerateBlocks(
+  layer: TerragruntLayer,
+): { label: string; line: number; settings: () => HclValue }[] {
   const line = layer.body.attributes.get('generate')?.line ?? 1
-  const members = asObject(argumentOf(layer, 'generate') ?? new Map())
+  const members = asHclObject(evaluateLayerArgument(layer, 'generate') ?? new Map())
   return [
-    ...blocksOf(layer.body, 'generate').map((block) => ({
+    ...getBlocksOfType(layer.body, 'generate').map((block) => ({
       label: block.labels[0] ?? '',
       line: block.line,
-      settings: () => argumentsOf(block, layer),
+      settings: () => getBlockArguments(block, layer),
     })),
     ...Array.from(members, ([label, settings]) => ({ label, line, settings })),
   ]
 }
 
 /** The merged value of one input; undefined if no layer sets it. @throws NotConstant */
-export function findInput(layers: readonly Layer[], name: string): Value | undefined {
-  let found: Value | undefined
+export function findTerragruntInput(layers: readonly TerragruntLayer[], name: string): HclValue | undefined {
+  let found: HclValue | undefined
   for (const layer of layers.toReversed()) {
     // Only objects and lists are merged.
     if (found !== undefined && (!layer.isDeep || typeof found !== 'object')) continue
-    const value = asObject(argumentOf(layer, 'inputs') ?? new Map()).get(name)?.()
+    const value = asHclObject(evaluateLayerArgument(layer, 'inputs') ?? new Map()).get(name)?.()
     if (value !== undefined) found = found === undefined ? value : mergeDeeply(value, found)
   }
   return found
 }
 
-function mergeDeeply(earlier: Value, later: Value): Value {
+function mergeDeeply(earlier: HclValue, later: HclValue): HclValue {
   if (Array.isArray(earlier) && Array.isArray(later)) return [...earlier, ...later]
-  if (!isObject(earlier) || !isObject(later)) return later
+  if (!isHclObject(earlier) || !isHclObject(later)) return later
   const merged = new Map(earlier)
   for (const [name, member] of later) {
     merged.set(name, () => {
       const value = member()
-      return typeof value === 'object' ? mergeDeeply(memberOrNull(earlier, name), value) : value
+      return typeof value === 'object' ? mergeDeeply(getMemberOrNull(earlier, name), value) : value
     })
   }
   return merged

@@ -1,7 +1,7 @@
-import { parseExpression } from '../expression-syntax.ts'
+import { parseHclExpression } from '../expression-syntax.ts'
 import { FileFault } from '../file-fault.ts'
-import { joinWithinLimit } from '../functions.ts'
-import { type Expression, type HclBody, isKind } from '../hcl-body.ts'
+import { joinWithinLengthLimit } from '../functions.ts'
+import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
 import { parseHcl } from '../hcl-syntax.ts'
 import { NotConstant } from '../value.ts'
 
@@ -12,7 +12,7 @@ import { NotConstant } from '../value.ts'
  * - `name`: it is a name that only has to be unique.
  * - `value`: it is part of a comment or of a value, which counts only if a source or version refers to it.
  */
-export type Position = 'needed' | 'settings' | 'name' | 'value'
+export type InterpolationRole = 'needed' | 'settings' | 'name' | 'value'
 
 const ARGUMENTS = /^[^{]*$/
 const PROVIDER_ARGUMENT = /^provider\b/
@@ -50,7 +50,7 @@ type Chunk = string | (() => string)
  * Receives a generated file in chunks, and keeps only the statements that can affect `init`. Line numbers are
  * preserved.
  */
-export class Outline {
+export class GeneratedHclOutline {
   #text = ''
   /** The types of the open blocks. */
   readonly #blocks: string[] = []
@@ -64,7 +64,7 @@ export class Outline {
   #line = ''
   readonly #deferred: Chunk[][] = []
 
-  get position(): Position {
+  get position(): InterpolationRole {
     const block = this.#blocks.at(-1)
     if (this.#isInComment) return 'value'
     if (block !== undefined && !KEPT.has(block)) return 'value'
@@ -163,8 +163,8 @@ export class Outline {
 
   /** Replaces the markers of deferred values. */
   #bind({ attributes, blocks }: HclBody): HclBody {
-    const bound = (value: Expression): Expression => {
-      const [marker, index] = isKind(value, 'list') ? value.items.map((item) => item.value) : []
+    const bound = (value: HclExpression): HclExpression => {
+      const [marker, index] = isExpressionKind(value, 'list') ? value.items.map((item) => item.value) : []
       const chunks = marker === DEFERRED ? this.#deferred[Number(index)] : undefined
       return chunks === undefined ? value : { kind: 'deferred', generate: () => parseValue(chunks) }
     }
@@ -176,10 +176,10 @@ export class Outline {
 }
 
 /** Parses the text of one expression. @throws NotConstant */
-function parseValue(chunks: readonly Chunk[]): Expression {
-  const text = joinWithinLimit(chunks.map((chunk) => (typeof chunk === 'string' ? chunk : chunk())))
+function parseValue(chunks: readonly Chunk[]): HclExpression {
+  const text = joinWithinLengthLimit(chunks.map((chunk) => (typeof chunk === 'string' ? chunk : chunk())))
   try {
-    return parseExpression(`${text}\n`)
+    return parseHclExpression(`${text}\n`)
   } catch (error) {
     throw error instanceof FileFault ? new NotConstant(`the generated value is invalid: ${error.message}`) : error
   }

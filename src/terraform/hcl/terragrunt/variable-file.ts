@@ -1,6 +1,6 @@
-import { filesInMemory, type SourceFiles, SourceTree } from '../source-tree.ts'
-import { NotConstant, type ObjectValue } from '../value.ts'
-import { VariableFiles } from '../variable-files.ts'
+import { createInMemoryFiles, type SourceFileSystem, SourceTree } from '../source-tree.ts'
+import { type HclObjectValue, NotConstant } from '../value.ts'
+import { AutoLoadedTfvars } from '../variable-files.ts'
 
 /** Appended to the path of a variable file to name its redacted form. */
 const REDACTED = '.redacted'
@@ -9,20 +9,21 @@ const REDACTED = '.redacted'
  * A variable file that a Terragrunt file refers to. It often holds secrets, so the mirror gets only the values that are
  * used.
  */
-export class NamedVariableFile {
+export class TerragruntVariableFile {
   readonly #path: string
-  readonly #variables: VariableFiles
+  readonly #variables: AutoLoadedTfvars
 
   constructor(path: string, text: string) {
     const name = path.endsWith('.json') ? 'terraform.tfvars.json' : 'terraform.tfvars'
     this.#path = path
-    this.#variables = VariableFiles.of({ tree: new SourceTree(filesInMemory(new Map([[name, text]]))), path: '' }, [
-      name,
-    ])
+    this.#variables = AutoLoadedTfvars.of(
+      { tree: new SourceTree(createInMemoryFiles(new Map([[name, text]]))), path: '' },
+      [name],
+    )
   }
 
   /** @throws NotConstant if the file is invalid */
-  values(): ObjectValue {
+  values(): HclObjectValue {
     return new Map(this.#variables.names().map((name) => [name, () => this.#variables.get(name) ?? null]))
   }
 
@@ -33,10 +34,10 @@ export class NamedVariableFile {
 }
 
 /** The values of the variable file at `path`, from the file itself or from its redacted form. @throws NotConstant */
-export function readVariableFile(files: SourceFiles, path: string): ObjectValue {
+export function readVariableFile(files: SourceFileSystem, path: string): HclObjectValue {
   const tracked = files.variables?.(path)
   if (tracked !== undefined) return tracked
   const text = files.read(path + REDACTED)
   if (text === undefined) throw new NotConstant('it reads a variable file that is not available')
-  return new NamedVariableFile(path + REDACTED, text).values()
+  return new TerragruntVariableFile(path + REDACTED, text).values()
 }

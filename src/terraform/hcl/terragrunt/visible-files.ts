@@ -1,23 +1,23 @@
-import { type Directory, parentOf, SourceTree } from '../source-tree.ts'
+import { getParentPath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 
 /**
  * The files that the functions of a unit or stack can see. The command sends only the files that it reads itself, and
  * it fetches no modules. A file that the mirror first reads after a fetch may therefore exist without having been sent.
  */
-export class VisibleFiles {
+export class TerragruntVisibleFiles {
   readonly tree: SourceTree
   #isClosed: boolean
 
   /** For a stack, the command sends the `.hcl` files from its directory upward. */
   constructor(
-    { tree, path: directory }: Directory,
+    { tree, path: directory }: SourceDirectory,
     { isInStack, isFetched = false }: { isInStack: boolean; isFetched?: boolean | undefined },
   ) {
     const { files } = tree
     const isShared = (path: string) =>
       isInStack &&
       path.endsWith('.hcl') &&
-      `${tree.absolute(directory)}/`.startsWith(tree.absolute(parentOf(path)).replace(/\/?$/, '/'))
+      `${tree.absolute(directory)}/`.startsWith(tree.absolute(getParentPath(path)).replace(/\/?$/, '/'))
     const wasSent = (requested: Set<string>, path: string) => {
       if (!this.#isClosed) requested.add(path)
       return requested.has(path) || isShared(path)

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../../base/errors.ts'
 import {
-  comparePrecedence,
+  compareVersionPrecedence,
   compareVersions,
-  coreOf,
+  getVersionNumbers,
   isPrerelease,
   parseModuleVersion,
   parseVersion,
@@ -78,44 +78,49 @@ export function parseModuleVersionConstraint(text: string): VersionConstraint {
 }
 
 /** A pre-release satisfies only a constraint that names it exactly. */
-export function satisfies(version: Version, constraint: VersionConstraint): boolean {
+export function satisfiesConstraint(version: Version, constraint: VersionConstraint): boolean {
   const terms = constraint[termsOfConstraint]
   if (isPrerelease(version) && !terms.some((term) => term.operator === '=' && version === term.boundary)) return false
   return terms.every((term) => meets(version, term))
 }
 
-export function intersect(a: VersionConstraint, b: VersionConstraint): VersionConstraint {
+export function intersectConstraints(a: VersionConstraint, b: VersionConstraint): VersionConstraint {
   const terms = [...a[termsOfConstraint], ...b[termsOfConstraint]]
   return { [termsOfConstraint]: [...new Map(terms.map((term) => [`${term.owner} ${format(term)}`, term])).values()] }
 }
 
 /** The provider version that Terraform would choose. */
-export function newestMatching(versions: Iterable<Version>, constraint: VersionConstraint): Version | undefined {
+export function newestMatchingVersion(versions: Iterable<Version>, constraint: VersionConstraint): Version | undefined {
   let newest: Version | undefined
   for (const version of versions) {
     if (newest !== undefined && compareVersions(version, newest) <= 0) continue
-    if (satisfies(version, constraint)) newest = version
+    if (satisfiesConstraint(version, constraint)) newest = version
   }
   return newest
 }
 
 /** The module version that Terraform would choose. Among versions of equal precedence, the first one wins. */
-export function newestMatchingModule(versions: Iterable<Version>, constraint: VersionConstraint): Version | undefined {
+export function newestMatchingModuleVersion(
+  versions: Iterable<Version>,
+  constraint: VersionConstraint,
+): Version | undefined {
   let newest: Version | undefined
   for (const version of versions) {
-    if (newest !== undefined && comparePrecedence(version, newest) <= 0) continue
-    if (satisfies(version, constraint) && !isTooLarge(version)) newest = version
+    if (newest !== undefined && compareVersionPrecedence(version, newest) <= 0) continue
+    if (satisfiesConstraint(version, constraint) && !isTooLarge(version)) newest = version
   }
   return newest
 }
 
 /** The lowest conceivable version that satisfies the constraint. Undefined if its terms contradict each other. */
-export function lowestMatching(constraint: VersionConstraint): Version | undefined {
+export function lowestPossibleVersion(constraint: VersionConstraint): Version | undefined {
   const candidates = constraint[termsOfConstraint].flatMap(({ boundary }) => {
-    const [major = 0n, minor = 0n, patch = 0n] = coreOf(boundary)
+    const [major = 0n, minor = 0n, patch = 0n] = getVersionNumbers(boundary)
     return [boundary, `${major}.${minor}.${patch}`, `${major}.${minor}.${patch + 1n}`]
   })
-  return (['0.0.0', ...candidates] as Version[]).sort(compareVersions).find((each) => satisfies(each, constraint))
+  return (['0.0.0', ...candidates] as Version[])
+    .sort(compareVersions)
+    .find((each) => satisfiesConstraint(each, constraint))
 }
 
 export function hasUpperBound(constraint: VersionConstraint): boolean {
@@ -185,14 +190,14 @@ function parseTerm(text: string, owner: Owner): Term | string {
 /** `~> 1.2` and `~> 1` go up to the next major version, `~> 1.2.3` to the next minor one. */
 function getUpperBound(boundary: Version, count: number): Version {
   const lastFixed = Math.max(0, count - 2)
-  const core = coreOf(boundary).map((number, index) =>
+  const core = getVersionNumbers(boundary).map((number, index) =>
     index < lastFixed ? number : index > lastFixed ? 0n : number + 1n,
   )
   return core.join('.') as Version
 }
 
 function isTooLarge(version: Version): boolean {
-  return coreOf(version).some((number) => number > MAX_NUMBER)
+  return getVersionNumbers(version).some((number) => number > MAX_NUMBER)
 }
 
 function meets(version: Version, term: Term): boolean {
@@ -207,21 +212,22 @@ function meetsAsProvider(version: Version, term: Term): boolean {
 }
 
 function meetsAsModule(version: Version, term: Term): boolean {
-  const order = comparePrecedence(version, term.boundary)
+  const order = compareVersionPrecedence(version, term.boundary)
   if (term.operator === '=') return order === 0
   if (term.operator === '!=') return order !== 0
-  if (term.operator === '~>' && coreOf(version).length < coreOf(term.boundary).length) return false
+  if (term.operator === '~>' && getVersionNumbers(version).length < getVersionNumbers(term.boundary).length)
+    return false
   const boundaryIsPrerelease = isPrerelease(term.boundary)
   if (isPrerelease(version)) {
-    const sameCore = String(coreOf(version)) === String(coreOf(term.boundary))
+    const sameCore = String(getVersionNumbers(version)) === String(getVersionNumbers(term.boundary))
     if (!boundaryIsPrerelease || !sameCore) return false
   } else if (boundaryIsPrerelease && term.operator === '~>') return false
   return isInRange(version, term)
 }
 
 function isInRange(version: Version, { operator, boundary, limit }: Term): boolean {
-  const order = comparePrecedence(version, boundary)
-  if (limit !== undefined) return order >= 0 && comparePrecedence(version, limit) < 0
+  const order = compareVersionPrecedence(version, boundary)
+  if (limit !== undefined) return order >= 0 && compareVersionPrecedence(version, limit) < 0
   if (order === 0) return operator === '>=' || operator === '<='
   return operator.startsWith(order > 0 ? '>' : '<')
 }
@@ -234,7 +240,7 @@ function format(term: Term): string {
 }
 
 function isMinorOnly({ limit, boundary }: Term): boolean {
-  return limit !== undefined && coreOf(limit)[0] !== coreOf(boundary)[0]
+  return limit !== undefined && getVersionNumbers(limit)[0] !== getVersionNumbers(boundary)[0]
 }
 
 function quote(text: string): string {

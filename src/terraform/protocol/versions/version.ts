@@ -55,11 +55,11 @@ export function parseModuleVersion(text: string): Version | undefined {
 
 /** Parses text that must be a provider version. @throws MirrorError `INVALID_ADDRESS` */
 export function assertVersion(text: string): Version {
-  return parseVersion(text) ?? rejectVersion(text)
+  return parseVersion(text) ?? throwInvalidVersion(text)
 }
 
 /** @throws MirrorError `INVALID_ADDRESS` */
-export function rejectVersion(text: string): never {
+export function throwInvalidVersion(text: string): never {
   const input = text.slice(0, 80)
   throw new MirrorError('INVALID_ADDRESS', `not a version: ${JSON.stringify(input)}; expected the form 1.2.3`, {
     input,
@@ -86,18 +86,18 @@ export function compareVersions(a: Version, b: Version): number {
 }
 
 /** As `compareVersions`, but 0 for versions that no constraint can order: `1.0.0`, `1.0.0+build` and `1.0.0.0`. */
-export function comparePrecedence(a: Version, b: Version): number {
+export function compareVersionPrecedence(a: Version, b: Version): number {
   return compareKeys(sortKey(a), sortKey(b))
 }
 
 /** The versions with the same precedence as `version`. Filters by prefix first, because lists can be long. */
-export function findTies(versions: readonly Version[], version: Version): Version[] {
-  const start = coreOf(version).slice(0, 3).join('.')
-  return versions.filter((other) => other.startsWith(start) && comparePrecedence(other, version) === 0)
+export function findEquivalentVersions(versions: readonly Version[], version: Version): Version[] {
+  const start = getVersionNumbers(version).slice(0, 3).join('.')
+  return versions.filter((other) => other.startsWith(start) && compareVersionPrecedence(other, version) === 0)
 }
 
 /** The numbers before the pre-release and the build metadata. */
-export function coreOf(version: Version): bigint[] {
+export function getVersionNumbers(version: Version): bigint[] {
   return (version.split(/[-+]/, 1)[0] ?? '').split('.').map(BigInt)
 }
 
@@ -132,7 +132,7 @@ function sortKey(version: Version): SortKey {
   const [, prerelease] = /^[\d.]+-([^+]+)/.exec(version) ?? []
   // semver has no tilde. Clients choose a pre-release only by its exact name, so its rank does not affect them.
   const semver = prerelease === undefined ? RELEASE : new SemVer(`0.0.0-${prerelease.replaceAll('~', '-')}`, LOOSE)
-  return { core: coreOf(version), semver }
+  return { core: getVersionNumbers(version), semver }
 }
 
 function compareKeys(a: SortKey, b: SortKey): number {

@@ -1,16 +1,16 @@
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ConcurrencyLimit } from '../../../../src/base/concurrency/concurrency-limit.ts'
-import { finish, Laptop } from '../../../client/laptop.ts'
+import { TestLaptop, waitForProcessResult } from '../../../client/laptop.ts'
 import type { Client } from '../../../clients.ts'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { localUrl, recommendedConfig } from '../../../fixtures/module-client.ts'
+import { getMirrorIpUrl, recommendedCliConfig } from '../../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../../fixtures/terraform-cli.ts'
-import type { Root, Use } from './teams.ts'
+import type { RootOnPlatform, SimulatedRootModule } from './teams.ts'
 
-export interface Attempt {
-  readonly use: Use
+export interface InitAttempt {
+  readonly use: RootOnPlatform
   /** The client's error output, if it failed. */
   readonly error: string | undefined
   /** Identifies the commit of the git module that the root calls. */
@@ -18,21 +18,27 @@ export interface Attempt {
 }
 
 /** Initializes each root in a fresh checkout. For other platforms, `providers lock` selects and downloads providers. */
-export async function initialize(mirror: TestMirror, uses: readonly Use[]): Promise<Attempt[]> {
+export async function initRootModules(mirror: TestMirror, uses: readonly RootOnPlatform[]): Promise<InitAttempt[]> {
   await using laptop = await connect(mirror)
   const limit = new ConcurrencyLimit(3)
   const byRoot = Map.groupBy(uses, ({ root }) => root).values()
   return (await Promise.all(Array.from(byRoot, (each) => limit.run(() => initializeRoot(laptop, mirror, each))))).flat()
 }
 
-async function initializeRoot(laptop: Laptop, mirror: TestMirror, uses: readonly Use[]): Promise<Attempt[]> {
+async function initializeRoot(
+  laptop: TestLaptop,
+  mirror: TestMirror,
+  uses: readonly RootOnPlatform[],
+): Promise<InitAttempt[]> {
   const cwd = await laptop.project({})
-  const attempts: Attempt[] = []
+  const attempts: InitAttempt[] = []
   for (const use of uses) {
     await rm(join(cwd, '.terraform.lock.hcl'), { force: true })
     await laptop.write(use.root.files, cwd)
     const run = async (...args: string[]) => {
-      const { code, stderr } = await finish(laptop.start([use.client.program, ...args, '-no-color'], { cwd }))
+      const { code, stderr } = await waitForProcessResult(
+        laptop.start([use.client.program, ...args, '-no-color'], { cwd }),
+      )
       return code === 0 ? undefined : stderr
     }
     const get = async () => (attempts.some(({ error }) => error === undefined) ? undefined : await run('get'))
@@ -45,21 +51,21 @@ async function initializeRoot(laptop: Laptop, mirror: TestMirror, uses: readonly
 }
 
 /** Downloads only the modules of a root, as a linter does. */
-export async function getModules(mirror: TestMirror, root: Root, client: Client): Promise<void> {
+export async function runTerraformGet(mirror: TestMirror, root: SimulatedRootModule, client: Client): Promise<void> {
   await using laptop = await connect(mirror)
-  await finish(laptop.start([client.program, 'get'], { cwd: await laptop.project(root.files) }))
+  await waitForProcessResult(laptop.start([client.program, 'get'], { cwd: await laptop.project(root.files) }))
 }
 
 /** Runs `init` under `exec`, which tells the mirror what is missing. */
-export async function reportNeeds(mirror: TestMirror, { root, client }: Use): Promise<void> {
-  await using laptop = await Laptop.create(client)
+export async function runInitUnderExec(mirror: TestMirror, { root, client }: RootOnPlatform): Promise<void> {
+  await using laptop = await TestLaptop.create(client)
   await laptop.useMirror(mirror)
   await laptop.exec([client.program, 'init'], { cwd: await laptop.project(root.files), env: { no_proxy: 'localhost' } })
 }
 
-async function connect(mirror: TestMirror): Promise<Laptop> {
-  const laptop = await Laptop.create()
-  await laptop.write({ 'cli.tfrc': recommendedConfig(localUrl(mirror)), 'ca.pem': mirror.caPem })
+async function connect(mirror: TestMirror): Promise<TestLaptop> {
+  const laptop = await TestLaptop.create()
+  await laptop.write({ 'cli.tfrc': recommendedCliConfig(getMirrorIpUrl(mirror)), 'ca.pem': mirror.caPem })
   Object.assign(laptop.env, await gitClientEnv(mirror, laptop.home), {
     TF_CLI_CONFIG_FILE: join(laptop.home, 'cli.tfrc'),
     SSL_CERT_FILE: join(laptop.home, 'ca.pem'),

@@ -1,7 +1,7 @@
-import type { Random } from '../../../server/chaos/random.ts'
+import type { SeededRandom } from '../../../server/chaos/random.ts'
 
 /** Draws every card once before it repeats one, so that even a short run sees them all. */
-export function createDeck<T>(cards: readonly T[], random: Random): () => T {
+export function createShuffledDeck<T>(cards: readonly T[], random: SeededRandom): () => T {
   const left: T[] = []
   return () => {
     if (left.length === 0) left.push(...cards)

@@ -1,41 +1,41 @@
 import { zipSync } from 'fflate'
-import { requireProviders } from '../../../client/laptop.ts'
-import type { GitRepository } from '../../../fixtures/git-source-fixture.ts'
-import { type GitStage, itemOf } from '../../../fixtures/git-stage.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { type ModuleCall, moduleCalls } from '../../../fixtures/module-client.ts'
+import { formatRequiredProviders } from '../../../client/laptop.ts'
+import type { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { type GitTestbed, getGitItemName } from '../../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls, type TestModuleCall } from '../../../fixtures/module-client.ts'
 import { bufferBody } from '../../../fixtures/origin/reply.ts'
 import { CURRENT_PLATFORM } from '../../../fixtures/terraform-cli.ts'
-import type { Random } from '../../../server/chaos/random.ts'
+import type { SeededRandom } from '../../../server/chaos/random.ts'
 
-export const PLATFORMS = [CURRENT_PLATFORM, 'windows_amd64', 'freebsd_amd64']
+export const SIMULATED_PLATFORMS = [CURRENT_PLATFORM, 'windows_amd64', 'freebsd_amd64']
 
 /**
  * A root calls the registry module `net` or the repository `stack`. Those may call the registry module `label` or the
  * repository `base`. Each level has its own providers, so constraints never conflict, and a root fails only if an item
  * is missing.
  */
-export const PROVIDERS = ['cloud', 'dns', 'tls', 'time']
-export const MODULES = ['net', 'label']
-export const REPOSITORIES = ['stack', 'base']
+export const SIMULATED_PROVIDERS = ['cloud', 'dns', 'tls', 'time']
+export const SIMULATED_MODULES = ['net', 'label']
+export const SIMULATED_REPOSITORIES = ['stack', 'base']
 
 /** A registry and a git host. Each change returns its description. */
-export class Internet {
-  readonly #stage: GitStage
-  readonly #random: Random
+export class SimulatedOrigins {
+  readonly #stage: GitTestbed
+  readonly #random: SeededRandom
   readonly #listed = new Map<string, string[]>()
-  readonly #repositories = new Map<string, GitRepository>()
+  readonly #repositories = new Map<string, TestGitRepository>()
   #minor = 0
   #features = 1
 
-  constructor(stage: GitStage, random: Random) {
+  constructor(stage: GitTestbed, random: SeededRandom) {
     this.#stage = stage
     this.#random = random
   }
 
   async populate(): Promise<string[]> {
-    for (const name of PROVIDERS) await this.releaseProvider(name)
-    for (const name of REPOSITORIES) this.#repositories.set(name, await this.#stage.publish(name))
+    for (const name of SIMULATED_PROVIDERS) await this.releaseProvider(name)
+    for (const name of SIMULATED_REPOSITORIES) this.#repositories.set(name, await this.#stage.publish(name))
     return [
       await this.releaseModule('label'),
       await this.releaseRepository('base'),
@@ -60,7 +60,7 @@ export class Internet {
 
   async releaseProvider(name: string): Promise<string> {
     const version = this.#addVersion(name)
-    await this.#stage.origin.publish({ provider: `acme/${name}`, version, platforms: PLATFORMS })
+    await this.#stage.origin.publish({ provider: `acme/${name}`, version, platforms: SIMULATED_PLATFORMS })
     return `${name} ${version}`
   }
 
@@ -69,18 +69,18 @@ export class Internet {
     const version = this.#addVersion(name)
     const location = `/files/${name}-${version}.zip`
     const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from(code) })))
-    this.#stage.origin.page(HOST, location, { status: 200, headers: {}, body })
+    this.#stage.origin.page(REGISTRY_HOST, location, { status: 200, headers: {}, body })
     this.#stage.origin.publishModule({ module: `acme/${name}/aws`, version, location })
-    return `${name} ${version} ${summarize(code)}`
+    return `${name} ${version} ${summarizeDependencies(code)}`
   }
 
   /** Withdraws the newest version of a provider or module, unless it is the only one. */
   withdraw(): string | undefined {
-    const names = [...PROVIDERS, ...MODULES].filter((name) => this.#listed.get(name)?.length !== 1)
+    const names = [...SIMULATED_PROVIDERS, ...SIMULATED_MODULES].filter((name) => this.#listed.get(name)?.length !== 1)
     if (names.length === 0) return undefined
     const name = this.#random.pick(names)
     const version = this.#listed.get(name)?.pop()
-    if (MODULES.includes(name)) this.#stage.origin.withdrawModule(`acme/${name}/aws`, version)
+    if (SIMULATED_MODULES.includes(name)) this.#stage.origin.withdrawModule(`acme/${name}/aws`, version)
     else this.#stage.origin.withdraw(`acme/${name}`, version)
     return `${name} ${version}`
   }
@@ -91,7 +91,7 @@ export class Internet {
     repository.git('checkout', '--quiet', branch)
     const commit = await repository.commit({ 'main.tf': top, 'modules/db/main.tf': below, serial: `${++this.#minor}` })
     repository.git('checkout', '--quiet', 'main')
-    return `${name} ${branch} ${commit.slice(0, 7)} ${summarize(top)}, modules/db ${summarize(below)}`
+    return `${name} ${branch} ${commit.slice(0, 7)} ${summarizeDependencies(top)}, modules/db ${summarizeDependencies(below)}`
   }
 
   /** Adds a release tag to a new commit of `main`, and moves the tag `v1` there. */
@@ -121,15 +121,15 @@ export class Internet {
     const isLeaf = name === 'label' || name === 'base'
     const provider = isLeaf ? 'time' : pick(['dns', 'tls'])
     if (chance(0.6)) await this.releaseProvider(provider)
-    const providers = requireProviders({ [provider]: pick(['', '', '>= ']) + this.newest(provider) })
+    const providers = formatRequiredProviders({ [provider]: pick(['', '', '>= ']) + this.newest(provider) })
     if (isLeaf || chance(0.6)) return providers
-    const inner = pick<ModuleCall>([
-      { source: `${HOST}/acme/label/aws`, version: this.newest('label') },
-      { source: `${HOST}/acme/label/aws`, version: '~> 1.0' },
-      { source: `${itemOf('base')}.git?ref=main` },
-      { source: `${itemOf('base')}.git//modules/db?ref=v${this.newest('base')}` },
+    const inner = pick<TestModuleCall>([
+      { source: `${REGISTRY_HOST}/acme/label/aws`, version: this.newest('label') },
+      { source: `${REGISTRY_HOST}/acme/label/aws`, version: '~> 1.0' },
+      { source: `${getGitItemName('base')}.git?ref=main` },
+      { source: `${getGitItemName('base')}.git//modules/db?ref=v${this.newest('base')}` },
     ])
-    return providers + moduleCalls({ inner })
+    return providers + formatModuleCalls({ inner })
   }
 
   #addVersion(name: string): string {
@@ -138,12 +138,12 @@ export class Internet {
     return version
   }
 
-  #repository(name: string): GitRepository {
-    return this.#repositories.get(name) as GitRepository
+  #repository(name: string): TestGitRepository {
+    return this.#repositories.get(name) as TestGitRepository
   }
 }
 
 /** The sources and versions in Terraform code, on one line. */
-export function summarize(code: string): string {
+export function summarizeDependencies(code: string): string {
   return `(${Array.from(code.matchAll(/ = "(?:[^"]*acme\/)?([^"]+)"/g), ([, value]) => value).join(' ')})`
 }

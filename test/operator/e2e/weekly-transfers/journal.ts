@@ -1,5 +1,5 @@
 /** What has happened in a run. */
-export class Journal {
+export class SimulationLog {
   readonly lines: string[] = []
   readonly counts: Record<string, number> = {}
   readonly violations: string[] = []

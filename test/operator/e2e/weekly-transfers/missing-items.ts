@@ -1,13 +1,13 @@
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import type { Attempt } from './clients.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import type { InitAttempt } from './clients.ts'
 
 /** The words that identify an item: its address, and its version, ref or platform where the client states them. */
 export type MissingItem = readonly string[]
 
-const ADDRESS = new RegExp(`${HOST}/(?:git/)?acme/[a-z]+(?:/aws)?`)
+const ADDRESS = new RegExp(`${REGISTRY_HOST}/(?:git/)?acme/[a-z]+(?:/aws)?`)
 
 /** One item for each error of the client. An error without an address becomes an item that no warning names. */
-export function listMissing({ use, error }: Attempt): MissingItem[] {
+export function parseMissingItems({ use, error }: InitAttempt): MissingItem[] {
   if (error === undefined) return []
   const messages = error.replaceAll(/\s+/g, ' ').split(/Error: | - (?=registry)/)
   const items = messages.flatMap((message) => {
@@ -23,7 +23,7 @@ export function listMissing({ use, error }: Attempt): MissingItem[] {
 }
 
 /** True if a single line has all the words. `v1` is not in `v1.2.0`. */
-export function isNamed(words: readonly string[], lines: readonly string[]): boolean {
+export function someLineHasAllWords(words: readonly string[], lines: readonly string[]): boolean {
   const patterns = words.map((word) => new RegExp(`\\b${word.replaceAll('.', '\\.')}(?!\\w|\\.\\d)`))
   return lines.some((line) => patterns.every((pattern) => pattern.test(line)))
 }

@@ -1,43 +1,46 @@
 import { vi } from 'vitest'
-import type { AirGap, Transfer } from './air-gap.ts'
-import { getModules } from './clients.ts'
-import { Company, type Surroundings } from './company.ts'
-import { createDeck } from './deck.ts'
-import { MODULES, PROVIDERS, REPOSITORIES } from './internet.ts'
-import type { Team } from './teams.ts'
+import type { AirGappedSite, ExportTransfer } from './air-gap.ts'
+import { runTerraformGet } from './clients.ts'
+import { SimulatedCompany, type SimulationEnvironment } from './company.ts'
+import { createShuffledDeck } from './deck.ts'
+import { SIMULATED_MODULES, SIMULATED_PROVIDERS, SIMULATED_REPOSITORIES } from './internet.ts'
+import type { SimulatedTeam } from './teams.ts'
 
 const DAY_MS = 86_400_000
 
-export const EVENTS = {
+export const ORIGIN_CHANGE_EVENTS = {
   'provider of the roots appears': ({ internet }) => internet.releaseProvider('cloud'),
-  'provider appears': ({ internet, random }) => internet.releaseProvider(random.pick(PROVIDERS)),
-  'module appears': ({ internet, random }) => internet.releaseModule(random.pick(MODULES)),
+  'provider appears': ({ internet, random }) => internet.releaseProvider(random.pick(SIMULATED_PROVIDERS)),
+  'module appears': ({ internet, random }) => internet.releaseModule(random.pick(SIMULATED_MODULES)),
   'version is withdrawn': ({ internet }) => internet.withdraw(),
-  'default branch moves': ({ internet, random }) => internet.push(random.pick(REPOSITORIES), 'main'),
-  'tag moves': ({ internet, random }) => internet.releaseRepository(random.pick(REPOSITORIES)),
+  'default branch moves': ({ internet, random }) => internet.push(random.pick(SIMULATED_REPOSITORIES), 'main'),
+  'tag moves': ({ internet, random }) => internet.releaseRepository(random.pick(SIMULATED_REPOSITORIES)),
   'branch moves': ({ internet }) => internet.push('stack', internet.feature),
   'branch is rebased': ({ internet }) => internet.rebaseFeature(),
-} satisfies Record<string, (world: Surroundings) => Promise<string> | string | undefined>
+} satisfies Record<string, (world: SimulationEnvironment) => Promise<string> | string | undefined>
 
 const WEEKS = ['plain', 'outage', 'lost', 'late', 'repeated', 'whole cache'] as const
 
 /** Decides what happens in each week. `Date` must be fake. */
-export class Simulation {
-  readonly #world: Surroundings
-  readonly #airGap: AirGap
-  readonly #company: Company
-  readonly #drawEvent: () => keyof typeof EVENTS
+export class WeeklyTransferSimulation {
+  readonly #world: SimulationEnvironment
+  readonly #airGap: AirGappedSite
+  readonly #company: SimulatedCompany
+  readonly #drawEvent: () => keyof typeof ORIGIN_CHANGE_EVENTS
   readonly #drawWeek: () => (typeof WEEKS)[number]
-  readonly #imported: Transfer[] = []
-  readonly #delayed: Transfer[] = []
+  readonly #imported: ExportTransfer[] = []
+  readonly #delayed: ExportTransfer[] = []
   #halfWeeks = 0
 
-  constructor(world: Surroundings, airGap: AirGap) {
+  constructor(world: SimulationEnvironment, airGap: AirGappedSite) {
     this.#world = world
     this.#airGap = airGap
-    this.#company = new Company(world)
-    this.#drawEvent = createDeck(Object.keys(EVENTS) as (keyof typeof EVENTS)[], world.random)
-    this.#drawWeek = createDeck(WEEKS, world.random)
+    this.#company = new SimulatedCompany(world)
+    this.#drawEvent = createShuffledDeck(
+      Object.keys(ORIGIN_CHANGE_EVENTS) as (keyof typeof ORIGIN_CHANGE_EVENTS)[],
+      world.random,
+    )
+    this.#drawWeek = createShuffledDeck(WEEKS, world.random)
   }
 
   async run(weeks: number): Promise<void> {
@@ -58,7 +61,7 @@ export class Simulation {
     }
   }
 
-  async #transfer(team: Team): Promise<void> {
+  async #transfer(team: SimulatedTeam): Promise<void> {
     const { stage, online, internet, random, journal } = this.#world
     const week = this.#drawWeek()
     if (team.failedWarms > 0) await this.#company.repair(team)
@@ -73,7 +76,7 @@ export class Simulation {
 
     // Online clients bring the changes into the cache before the export.
     await this.#passDays(2)
-    await Promise.all(team.roots.map((root) => getModules(online, root, team.client)))
+    await Promise.all(team.roots.map((root) => runTerraformGet(online, root, team.client)))
     const transfer = await (week === 'whole cache' ? this.#company.export() : this.#company.export(team.name, promised))
     if (transfer === undefined) return
     if (week === 'late') this.#delayed.push(transfer)
@@ -91,12 +94,12 @@ export class Simulation {
     if (isComplete) this.#airGap.checkDelivered(reported)
   }
 
-  async #importOld(event: string, transfer: Transfer): Promise<void> {
+  async #importOld(event: string, transfer: ExportTransfer): Promise<void> {
     this.#world.journal.record(event, transfer.name)
     await this.#import(transfer)
   }
 
-  async #import(transfer: Transfer | undefined): Promise<void> {
+  async #import(transfer: ExportTransfer | undefined): Promise<void> {
     if (transfer === undefined) return
     this.#imported.push(transfer)
     await this.#airGap.receive(transfer, this.#company.uses)
@@ -107,7 +110,7 @@ export class Simulation {
     // Rare enough that roots follow a branch for a while. The odd period alternates between before and after a warm.
     if (++this.#halfWeeks % 17 === 10) journal.record('branch is deleted', await internet.deleteFeature())
     for (const event of [this.#drawEvent(), this.#drawEvent()]) {
-      const details = await EVENTS[event](this.#world)
+      const details = await ORIGIN_CHANGE_EVENTS[event](this.#world)
       if (details !== undefined) journal.record(event, details)
     }
     vi.setSystemTime(Date.now() + days * DAY_MS)

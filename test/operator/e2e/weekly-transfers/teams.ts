@@ -1,16 +1,16 @@
-import { requireProviders } from '../../../client/laptop.ts'
+import { formatRequiredProviders } from '../../../client/laptop.ts'
 import type { Client } from '../../../clients.ts'
-import { itemOf } from '../../../fixtures/git-stage.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { type ModuleCall, moduleCalls } from '../../../fixtures/module-client.ts'
-import type { Internet } from './internet.ts'
+import { getGitItemName } from '../../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls, type TestModuleCall } from '../../../fixtures/module-client.ts'
+import type { SimulatedOrigins } from './internet.ts'
 
-export interface Team {
+export interface SimulatedTeam {
   /** Also the name of its pin set. */
   readonly name: string
   readonly client: Client
   readonly platforms: string[]
-  roots: Root[]
+  roots: SimulatedRootModule[]
   /** Consecutive failures. */
   failedWarms: number
   /** The items of its pin set. */
@@ -18,24 +18,24 @@ export interface Team {
 }
 
 /** A root module. It never changes: a team replaces it instead. */
-export interface Root {
+export interface SimulatedRootModule {
   readonly name: string
-  readonly kind: RootKind
+  readonly kind: ModuleSourceStyle
   readonly files: Readonly<Record<string, string>>
   /** The branch or moving tag of `stack` that it calls. */
   readonly follows: string | undefined
 }
 
 /** A root on one platform, which either works or does not. */
-export interface Use {
+export interface RootOnPlatform {
   readonly name: string
-  readonly root: Root
+  readonly root: SimulatedRootModule
   readonly client: Client
   readonly platform: string
 }
 
-const NET = `${HOST}/acme/net/aws`
-const STACK = `${itemOf('stack')}.git`
+const NET = `${REGISTRY_HOST}/acme/net/aws`
+const STACK = `${getGitItemName('stack')}.git`
 
 const CALLS = {
   'version range': () => ({ source: NET, version: '~> 1.0' }),
@@ -46,23 +46,27 @@ const CALLS = {
   'release tag': (internet) => ({ source: `${STACK}?ref=v${internet.newest('stack')}` }),
   commit: ({ featureCommit }) => ({ source: `${STACK}?ref=${featureCommit}` }),
   directory: () => ({ source: `${STACK}//modules/db?ref=main`, follows: 'main' }),
-} satisfies Record<string, (internet: Internet) => ModuleCall & { follows?: string }>
+} satisfies Record<string, (internet: SimulatedOrigins) => TestModuleCall & { follows?: string }>
 
-export type RootKind = keyof typeof CALLS
-export const ROOT_KINDS = Object.keys(CALLS) as RootKind[]
+export type ModuleSourceStyle = keyof typeof CALLS
+export const MODULE_SOURCE_STYLES = Object.keys(CALLS) as ModuleSourceStyle[]
 
 /** Every other root locks its own provider. */
-export function writeRoot(number: number, kind: RootKind, internet: Internet): Root {
-  const call: ModuleCall & { follows?: string } = CALLS[kind](internet)
-  const lockFile = `provider "${HOST}/acme/cloud" {\n  version = "${internet.newest('cloud')}"\n}\n`
+export function generateRootModule(
+  number: number,
+  kind: ModuleSourceStyle,
+  internet: SimulatedOrigins,
+): SimulatedRootModule {
+  const call: TestModuleCall & { follows?: string } = CALLS[kind](internet)
+  const lockFile = `provider "${REGISTRY_HOST}/acme/cloud" {\n  version = "${internet.newest('cloud')}"\n}\n`
   const files = {
-    'main.tf': requireProviders({ cloud: '~> 1.0' }) + moduleCalls({ outer: call }),
+    'main.tf': formatRequiredProviders({ cloud: '~> 1.0' }) + formatModuleCalls({ outer: call }),
     ...(number % 2 === 0 && { '.terraform.lock.hcl': lockFile }),
   }
   return { name: `root${number}`, kind, files, follows: call.follows }
 }
 
-export function listUses({ name, roots, platforms, client }: Team): Use[] {
+export function listRootsOnPlatforms({ name, roots, platforms, client }: SimulatedTeam): RootOnPlatform[] {
   return roots.flatMap((root) =>
     platforms.map((platform) => ({ name: `${name}/${root.name} on ${platform}`, root, client, platform })),
   )

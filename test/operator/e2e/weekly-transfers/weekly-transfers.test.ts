@@ -1,12 +1,12 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { GitStage } from '../../../fixtures/git-stage.ts'
+import { GitTestbed } from '../../../fixtures/git-stage.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
-import { createRandom } from '../../../server/chaos/random.ts'
-import { AirGap } from './air-gap.ts'
-import { Internet } from './internet.ts'
-import { Journal } from './journal.ts'
-import { EVENTS, Simulation } from './simulation.ts'
-import { ROOT_KINDS } from './teams.ts'
+import { createSeededRandom } from '../../../server/chaos/random.ts'
+import { AirGappedSite } from './air-gap.ts'
+import { SimulatedOrigins } from './internet.ts'
+import { SimulationLog } from './journal.ts'
+import { ORIGIN_CHANGE_EVENTS, WeeklyTransferSimulation } from './simulation.ts'
+import { MODULE_SOURCE_STYLES } from './teams.ts'
 
 const { HEAVY, SEED } = process.env
 const WEEKS = HEAVY ? 52 : 6
@@ -14,8 +14,8 @@ const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [1]
 
 /** Every run must include these events. If a change to the simulation loses one in the short run, try other seeds. */
 const EXPECTED = [
-  ...Object.keys(EVENTS),
-  ...[...ROOT_KINDS, 'Terraform', 'OpenTofu'].map((trait) => `${trait} still works`),
+  ...Object.keys(ORIGIN_CHANGE_EVENTS),
+  ...[...MODULE_SOURCE_STYLES, 'Terraform', 'OpenTofu'].map((trait) => `${trait} still works`),
   'branch is deleted',
   'platform is added',
   'warm fails',
@@ -31,19 +31,19 @@ const EXPECTED = [
 test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
   `in ${WEEKS} weeks of air-gap transfers, no import breaks a root module without a warning (SEED=%i)`,
   async (seed) => {
-    const [random, journal] = [createRandom(seed), new Journal()]
+    const [random, journal] = [createSeededRandom(seed), new SimulationLog()]
     vi.useFakeTimers({ toFake: ['Date'], shouldAdvanceTime: true })
     onTestFinished(() => {
       vi.useRealTimers()
       // Vitest shows this only after a failure.
       console.log([`SEED=${seed}`, ...journal.lines].join('\n'), journal.counts)
     })
-    await using stage = await GitStage.open()
+    await using stage = await GitTestbed.open()
     await using online = await stage.start()
     await using sealed = await stage.start({ mode: 'sealed' })
-    const world = { stage, online, random, journal, internet: new Internet(stage, random) }
+    const world = { stage, online, random, journal, internet: new SimulatedOrigins(stage, random) }
 
-    await new Simulation(world, new AirGap(sealed, stage, journal)).run(WEEKS)
+    await new WeeklyTransferSimulation(world, new AirGappedSite(sealed, stage, journal)).run(WEEKS)
 
     expect(journal.violations).toEqual([])
     expect(EXPECTED.filter((event) => !journal.counts[event])).toEqual([])

@@ -5,7 +5,7 @@
 import { silentLog } from '../../../../src/base/log.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
-import { never, openStock } from './stock-fixture.ts'
+import { createInventoryFixture, neverAbortedSignal } from './stock-fixture.ts'
 
 const [dataDir = '', timing, operation] = process.argv.slice(2)
 const directory = await openDataDirectory({ dataDir, log: silentLog() })
@@ -25,10 +25,10 @@ const records: RecordStore = {
   put: (key, document) => crashAround(key, () => directory.records.put(key, document)),
   delete: (key) => crashAround(key, () => directory.records.delete(key)),
 }
-const cache = openStock({ records, journal })
+const cache = createInventoryFixture({ records, journal })
 await cache.save('acme/stays 1.0.0 linux_amd64')
 if (operation !== 'save') await cache.save('acme/changes 1.0.0 linux_amd64', 'first')
-await cache.inventory.start(cache.itemRecords, never)
+await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
 armed = true
 if (operation === 'delete') await cache.remove('acme/changes 1.0.0 linux_amd64')
 else await cache.save('acme/changes 1.0.0 linux_amd64', 'second')

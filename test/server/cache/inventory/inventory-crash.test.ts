@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import type { ItemRecords } from '../../../../src/server/cache/inventory/item-records.ts'
+import type { ItemRecordStore } from '../../../../src/server/cache/inventory/item-records.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
-import { makeTempFolder } from '../../store/temp-folder.ts'
-import { openStock, recordedItems } from './stock-fixture.ts'
+import { createTempDirectory } from '../../store/temp-folder.ts'
+import { createInventoryFixture, readItemsFromRecords } from './stock-fixture.ts'
 
 const SCRIPT = fileURLToPath(new URL('inventory-child.ts', import.meta.url))
 const cases = [
@@ -21,18 +21,18 @@ const cases = [
 it.each(cases)(
   'the inventory matches the records after kill -9 just $moment a $what changes the record',
   async ({ what, moment, held }) => {
-    await using temp = await makeTempFolder()
+    await using temp = await createTempDirectory()
     const child = spawn(process.execPath, [SCRIPT, temp.path, moment, what], { stdio: 'inherit' })
     expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
     await using directory = await openDataDirectory({ dataDir: temp.path, log: silentLog() })
     await using journal = await directory.openJournal('inventory')
-    const cache = openStock({ records: directory.records, journal })
-    const recorded = await recordedItems(cache.itemRecords)
+    const cache = createInventoryFixture({ records: directory.records, journal })
+    const recorded = await readItemsFromRecords(cache.itemRecords)
     expect(recorded).toHaveLength(held)
     // Block reconciliation, so that only the journal and the records that it names are read.
     const go = Promise.withResolvers<void>()
     const heldBack = cache.itemRecords.map(
-      (records): ItemRecords => ({
+      (records): ItemRecordStore => ({
         kind: records.kind,
         readItem: (name) => records.readItem(name),
         lock: (id) => records.lock(id),

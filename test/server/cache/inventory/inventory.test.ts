@@ -1,23 +1,35 @@
 import { expect, it } from 'vitest'
 import { createLog } from '../../../../src/base/log.ts'
 import type { CachedItem } from '../../../../src/server/cache/inventory/cached-item.ts'
-import { Inventory } from '../../../../src/server/cache/inventory/inventory.ts'
-import type { FileGroup, ItemRecords, Recorded } from '../../../../src/server/cache/inventory/item-records.ts'
+import { CacheInventory } from '../../../../src/server/cache/inventory/inventory.ts'
+import type {
+  ItemRecordStore,
+  RecordedVersionContents,
+  VersionFileGroup,
+} from '../../../../src/server/cache/inventory/item-records.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { ItemVersion } from '../../../../src/terraform/protocol/item-address.ts'
-import { writeTo } from '../../mirror/locked-writes.ts'
+import { createLockingWriter } from '../../mirror/locked-writes.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
-import { digestOf, itemOf, never, openStock, packageId, recordedItems, releaseRecord } from './stock-fixture.ts'
+import {
+  createCachedItem,
+  createInventoryFixture,
+  createReleaseRecord,
+  neverAbortedSignal,
+  parseTestPackageId,
+  readItemsFromRecords,
+  sha256OfText,
+} from './stock-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
 const C = 'acme/c 1.0.0 linux_amd64'
 const withHost = (text: string): string => `registry.example.test/${text}`
-const namesOf = (inventory: Inventory): string[] => inventory.all().map(({ name }) => name)
+const namesOf = (inventory: CacheInventory): string[] => inventory.all().map(({ name }) => name)
 
 /** An empty record store, with the methods that a test overrides. */
-function createRecordStub(parts: Partial<ItemRecords>): ItemRecords {
+function createRecordStub(parts: Partial<ItemRecordStore>): ItemRecordStore {
   return {
     kind: 'provider',
     readItem: async () => undefined,
@@ -29,17 +41,17 @@ function createRecordStub(parts: Partial<ItemRecords>): ItemRecords {
 }
 
 /** Blocks the listing of records until `go` resolves, so that only the snapshot is available. */
-class BlockedRecords implements ItemRecords {
+class BlockedRecords implements ItemRecordStore {
   readonly kind
-  readonly #inner: ItemRecords
+  readonly #inner: ItemRecordStore
   readonly go = Promise.withResolvers<void>()
 
-  constructor(inner: ItemRecords) {
+  constructor(inner: ItemRecordStore) {
     this.#inner = inner
     this.kind = inner.kind
   }
 
-  async *recorded(): AsyncIterable<Recorded> {
+  async *recorded(): AsyncIterable<RecordedVersionContents> {
     await this.go.promise
     yield* this.#inner.recorded()
   }
@@ -52,7 +64,7 @@ class BlockedRecords implements ItemRecords {
     return this.#inner.lock(id)
   }
 
-  files(prefix: string): AsyncIterable<FileGroup> {
+  files(prefix: string): AsyncIterable<VersionFileGroup> {
     return this.#inner.files(prefix)
   }
 }
@@ -60,84 +72,90 @@ class BlockedRecords implements ItemRecords {
 it('the inventory is built from the records once, and loaded from its snapshot at the next start', async () => {
   const state = new MemoryStateStore()
   const journal = await state.journal('inventory')
-  const before = openStock({ journal })
+  const before = createInventoryFixture({ journal })
   await before.save(A)
   await before.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
-  await writeTo(before.providerStore).saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
-  const fresh = openStock({ records: before.records, journal: await new MemoryStateStore().journal('other') })
+  await createLockingWriter(before.providerStore).saveRelease(
+    parseTestPackageId(C),
+    createReleaseRecord(C, 'sums of c'),
+  )
+  const fresh = createInventoryFixture({
+    records: before.records,
+    journal: await new MemoryStateStore().journal('other'),
+  })
   expect(fresh.inventory.isComplete).toBe(false)
-  await fresh.inventory.start(fresh.itemRecords, never)
+  await fresh.inventory.start(fresh.itemRecords, neverAbortedSignal)
   expect(fresh.inventory.isComplete).toBe(true)
   expect(namesOf(fresh.inventory)).toEqual([withHost(A), withHost('acme/vpc/aws 1.0.0')])
-  expect(fresh.inventory.get(withHost('acme/vpc/aws 1.0.0'))?.earlier).toEqual([digestOf('old')])
-  await before.inventory.start(before.itemRecords, never)
+  expect(fresh.inventory.get(withHost('acme/vpc/aws 1.0.0'))?.earlier).toEqual([sha256OfText('old')])
+  await before.inventory.start(before.itemRecords, neverAbortedSignal)
 
-  const after = openStock({ records: before.records, journal })
+  const after = createInventoryFixture({ records: before.records, journal })
   const blocked = after.itemRecords.map((source) => new BlockedRecords(source))
-  const started = after.inventory.start(blocked, never)
-  await after.inventory.whenComplete(never)
+  const started = after.inventory.start(blocked, neverAbortedSignal)
+  await after.inventory.whenComplete(neverAbortedSignal)
   expect(after.inventory.all()).toEqual(before.inventory.all())
-  expect(after.inventory.isReferenced(digestOf('sums of c'))).toBe(true)
-  expect(after.inventory.isReferenced(digestOf('sums of nobody'))).toBe(false)
+  expect(after.inventory.isReferenced(sha256OfText('sums of c'))).toBe(true)
+  expect(after.inventory.isReferenced(sha256OfText('sums of nobody'))).toBe(false)
   for (const { go } of blocked) go.resolve()
   await started
-  await after.inventory.whenReconciled(never)
+  await after.inventory.whenReconciled(neverAbortedSignal)
 })
 
 it('an inventory change is visible immediately, and after a restart', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
-  const before = openStock({ journal })
-  await before.inventory.start(before.itemRecords, never)
+  const before = createInventoryFixture({ journal })
+  await before.inventory.start(before.itemRecords, neverAbortedSignal)
   await before.save(A)
   await before.save(B)
   await before.save(A, 'other bytes')
   await before.remove(B)
   await before.save(C)
   expect(namesOf(before.inventory)).toEqual([withHost(A), withHost(C)])
-  expect(before.inventory.get(withHost(A))).toEqual(itemOf(withHost(A), 'other bytes'))
+  expect(before.inventory.get(withHost(A))).toEqual(createCachedItem(withHost(A), 'other bytes'))
   expect(before.removed).toEqual([withHost(B)])
 
-  const after = openStock({ records: new MemoryRecordStore(), journal })
+  const after = createInventoryFixture({ records: new MemoryRecordStore(), journal })
   void after.inventory.start(
     after.itemRecords.map((source) => new BlockedRecords(source)),
-    never,
+    neverAbortedSignal,
   )
-  await after.inventory.whenComplete(never)
+  await after.inventory.whenComplete(neverAbortedSignal)
   expect(after.inventory.all()).toEqual(before.inventory.all())
 })
 
 it('an inventory that differs from the records is corrected and saved', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
-  const before = openStock({ journal })
+  const before = createInventoryFixture({ journal })
   for (const text of [A, B]) await before.save(text)
   await before.saveModule('acme/vpc/aws 1.0.0')
-  await before.inventory.start(before.itemRecords, never)
+  await before.inventory.start(before.itemRecords, neverAbortedSignal)
   // These changes bypass the journal.
-  const behind = openStock({ records: before.records })
+  const behind = createInventoryFixture({ records: before.records })
   await behind.remove(A)
   await behind.save(B, 'other bytes')
   await behind.save(C)
-  const after = openStock({ records: before.records, journal })
-  await after.inventory.start(after.itemRecords, never)
+  const after = createInventoryFixture({ records: before.records, journal })
+  await after.inventory.start(after.itemRecords, neverAbortedSignal)
   expect(after.inventory.all().map(({ name, digest }) => [name, digest])).toEqual([
-    [withHost(B), digestOf('other bytes')],
-    [withHost(C), digestOf(C)],
-    [withHost('acme/vpc/aws 1.0.0'), digestOf('acme/vpc/aws 1.0.0')],
+    [withHost(B), sha256OfText('other bytes')],
+    [withHost(C), sha256OfText(C)],
+    [withHost('acme/vpc/aws 1.0.0'), sha256OfText('acme/vpc/aws 1.0.0')],
   ])
   expect(after.removed).toEqual([withHost(A)])
-  const last = openStock({ records: new MemoryRecordStore(), journal })
+  const last = createInventoryFixture({ records: new MemoryRecordStore(), journal })
   void last.inventory.start(
     last.itemRecords.map((source) => new BlockedRecords(source)),
-    never,
+    neverAbortedSignal,
   )
-  await last.inventory.whenComplete(never)
+  await last.inventory.whenComplete(neverAbortedSignal)
   expect(last.inventory.all()).toEqual(after.inventory.all())
 })
 
 it('inventory changes that are made during reconciliation are kept', async () => {
-  const cache = openStock()
+  const cache = createInventoryFixture()
   for (const text of [A, B]) await cache.save(text)
-  const fresh = openStock({ records: cache.records })
+  const fresh = createInventoryFixture({ records: cache.records })
   const [packages] = fresh.itemRecords
   if (packages === undefined) throw new Error('no source')
   const during = createRecordStub({
@@ -150,15 +168,15 @@ it('inventory changes that are made during reconciliation are kept', async () =>
       yield* parts
     },
   })
-  await fresh.inventory.start([during], never)
-  expect(fresh.inventory.all()).toEqual(await recordedItems(fresh.itemRecords))
+  await fresh.inventory.start([during], neverAbortedSignal)
+  expect(fresh.inventory.all()).toEqual(await readItemsFromRecords(fresh.itemRecords))
   expect(namesOf(fresh.inventory)).toEqual([withHost(B), withHost(C)])
 })
 
 it('an inventory change that starts before reconciliation and ends during it is kept', async () => {
-  const cache = openStock()
+  const cache = createInventoryFixture()
   await cache.save(A)
-  await cache.inventory.start(cache.itemRecords, never)
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
   const [packages] = cache.itemRecords
   if (packages === undefined) throw new Error('no source')
   const write = Promise.withResolvers<CachedItem | undefined>()
@@ -171,7 +189,7 @@ it('an inventory change that starts before reconciliation and ends during it is 
       yield* parts
     },
   })
-  await cache.inventory.start([during], never)
+  await cache.inventory.start([during], neverAbortedSignal)
   expect(namesOf(cache.inventory)).toEqual([])
 })
 
@@ -179,9 +197,9 @@ it('an inventory journal without a snapshot is ignored', async () => {
   for (const entries of [[], [{ format: 2 }, { item: withHost(A) }], ['?'], [{ gone: withHost(A) }]]) {
     const journal = await new MemoryStateStore().journal('inventory')
     await journal.replace(entries)
-    const cache = openStock({ journal })
+    const cache = createInventoryFixture({ journal })
     const blocked = cache.itemRecords.map((source) => new BlockedRecords(source))
-    const started = cache.inventory.start(blocked, never)
+    const started = cache.inventory.start(blocked, neverAbortedSignal)
     await expect(cache.inventory.whenComplete(AbortSignal.timeout(20))).rejects.toThrow()
     for (const { go } of blocked) go.resolve()
     await started
@@ -191,27 +209,27 @@ it('an inventory journal without a snapshot is ignored', async () => {
 
 it('unreadable lines in the inventory journal are ignored', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
-  const before = openStock({ journal })
+  const before = createInventoryFixture({ journal })
   await before.save(A)
-  await before.inventory.start(before.itemRecords, never)
+  await before.inventory.start(before.itemRecords, neverAbortedSignal)
   for (const line of [7, null, { item: withHost(B), digest: 'no digest', size: 1, cachedAt: 1 }, { evidence: ['x'] }]) {
     await journal.append(line)
   }
   await before.save(C)
-  const after = openStock({ records: before.records, journal })
+  const after = createInventoryFixture({ records: before.records, journal })
   void after.inventory.start(
     after.itemRecords.map((source) => new BlockedRecords(source)),
-    never,
+    neverAbortedSignal,
   )
-  await after.inventory.whenComplete(never)
+  await after.inventory.whenComplete(neverAbortedSignal)
   expect(namesOf(after.inventory)).toEqual([withHost(A), withHost(C)])
 })
 
 it('the inventory matches the disk after a failed write', async () => {
   const records = new MemoryRecordStore()
-  const cache = openStock({ records })
+  const cache = createInventoryFixture({ records })
   await cache.save(A)
-  await cache.inventory.start(cache.itemRecords, never)
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
   const put = records.put.bind(records)
   records.put = async () => {
     throw new Error('full')
@@ -224,8 +242,8 @@ it('the inventory matches the disk after a failed write', async () => {
     throw new Error('sync')
   }
   await expect(cache.save(C)).rejects.toThrow('sync')
-  expect(cache.inventory.all()).toEqual([itemOf(withHost(A), A), itemOf(withHost(C), C)])
-  expect((await cache.providerStore.find(packageId(C))).archives.size).toBe(1)
+  expect(cache.inventory.all()).toEqual([createCachedItem(withHost(A), A), createCachedItem(withHost(C), C)])
+  expect((await cache.providerStore.find(parseTestPackageId(C))).archives.size).toBe(1)
 })
 
 it('write errors in the inventory journal are logged once, and do not fail changes', async () => {
@@ -240,15 +258,17 @@ it('write errors in the inventory journal are logged once, and do not fail chang
     async *read() {},
     [Symbol.asyncDispose]: async () => undefined,
   }
-  const inventory = new Inventory({ log, journal })
-  for (const text of [A, B, C]) await inventory.change(withHost(text), async () => itemOf(withHost(text)))
-  await inventory.start([], never)
+  const inventory = new CacheInventory({ log, journal })
+  for (const text of [A, B, C]) await inventory.change(withHost(text), async () => createCachedItem(withHost(text)))
+  await inventory.start([], neverAbortedSignal)
   expect(lines).toHaveLength(1)
 })
 
 it('the inventory stays incomplete if the records cannot be read', async () => {
   const stop = new AbortController()
-  const inventory = new Inventory({ log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }) })
+  const inventory = new CacheInventory({
+    log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),
+  })
   const source = createRecordStub({
     // biome-ignore lint/correctness/useYield: it throws before it yields
     async *recorded() {
@@ -276,16 +296,16 @@ it('a long inventory journal is compacted, even while a record is being written'
     },
     [Symbol.asyncDispose]: () => journal[Symbol.asyncDispose](),
   }
-  const inventory = new Inventory({
+  const inventory = new CacheInventory({
     log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),
     journal: counting,
   })
-  await inventory.start([], never)
+  await inventory.start([], neverAbortedSignal)
   const pending = Promise.withResolvers<CachedItem | undefined>()
   const changing = inventory.change(withHost(B), () => pending.promise)
   replaced = 0
   for (let n = 0; replaced === 0 && n < 20_000; n += 1)
-    await inventory.change(withHost(A), async () => itemOf(withHost(A), `${n}`))
+    await inventory.change(withHost(A), async () => createCachedItem(withHost(A), `${n}`))
   await inventory.close()
   const lines = await Array.fromAsync(journal.read())
   expect(lines.length).toBeLessThan(20)

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { ItemIndex, type ItemQuery } from '../../../../src/server/cache/inventory/item-index.ts'
-import { digestOf, itemOf } from './stock-fixture.ts'
+import { CachedItemIndex, type CachedItemQuery } from '../../../../src/server/cache/inventory/item-index.ts'
+import { createCachedItem, sha256OfText } from './stock-fixture.ts'
 
 const names = [
   'a.test/acme-x/widget 1.0.0 linux_amd64',
@@ -16,13 +16,13 @@ const names = [
   'a.test/other/vpc/aws 1.0.0',
 ]
 
-function createIndex(): ItemIndex {
-  const index = new ItemIndex()
-  for (const name of names.toReversed()) index.set(itemOf(name))
+function createIndex(): CachedItemIndex {
+  const index = new CachedItemIndex()
+  for (const name of names.toReversed()) index.set(createCachedItem(name))
   return index
 }
 
-function findNames(query: Partial<ItemQuery>): string[] {
+function findNames(query: Partial<CachedItemQuery>): string[] {
   return createIndex()
     .page({ kind: 'provider', limit: 100, ...query })
     .items.map(({ name }) => name)
@@ -70,7 +70,7 @@ describe('CachedItemIndex.page', () => {
     expect(first.next).toBe(names[5])
     expect(index.page({ kind: 'provider', namespace: 'acme', limit: 6 }).next).toBeUndefined()
     const rest = index.page({ kind: 'provider', namespace: 'acme', limit: 5, after: first.next })
-    expect(rest).toEqual({ items: [itemOf(names[6] ?? '')] })
+    expect(rest).toEqual({ items: [createCachedItem(names[6] ?? '')] })
   })
 
   it('neither skips nor repeats an item when others are added or removed between pages', () => {
@@ -81,8 +81,8 @@ describe('CachedItemIndex.page', () => {
         fc.integer({ min: 1, max: 7 }),
         (initial, changes, limit) => {
           const name = (n: number): string => `a.test/acme/p${n % 7} 1.${n}.0 linux_amd64`
-          const index = new ItemIndex()
-          for (const n of initial) index.set(itemOf(name(n)))
+          const index = new CachedItemIndex()
+          for (const n of initial) index.set(createCachedItem(name(n)))
           const stays = new Set(initial.map(name))
           const seen: string[] = []
           let after: string | undefined
@@ -91,7 +91,7 @@ describe('CachedItemIndex.page', () => {
             seen.push(...page.items.map((item) => item.name))
             after = page.next
             const change = name(changes.pop() ?? 0)
-            if (index.get(change) === undefined) index.set(itemOf(change))
+            if (index.get(change) === undefined) index.set(createCachedItem(change))
             else if (index.delete(change)) stays.delete(change)
           } while (after !== undefined)
           expect(new Set(seen).size).toBe(seen.length)
@@ -105,23 +105,26 @@ describe('CachedItemIndex.page', () => {
 
 describe('CachedItemIndex', () => {
   it('finds all items that share a blob', () => {
-    const index = new ItemIndex()
+    const index = new CachedItemIndex()
     const [a, b] = [
-      itemOf('a.test/acme/a 1.0.0 linux_amd64', 'same'),
-      itemOf('a.test/acme/b 1.0.0 linux_amd64', 'same'),
+      createCachedItem('a.test/acme/a 1.0.0 linux_amd64', 'same'),
+      createCachedItem('a.test/acme/b 1.0.0 linux_amd64', 'same'),
     ]
-    const module = { ...itemOf('a.test/acme/vpc/aws 1.0.0', 'new'), earlier: [digestOf('same'), digestOf('old')] }
+    const module = {
+      ...createCachedItem('a.test/acme/vpc/aws 1.0.0', 'new'),
+      earlier: [sha256OfText('same'), sha256OfText('old')],
+    }
     for (const item of [a, b, module]) index.set(item)
-    expect(index.ownersOf(digestOf('same'))).toEqual([a, b, module])
-    expect(index.ownersOf(digestOf('old'))).toEqual([module])
+    expect(index.ownersOf(sha256OfText('same'))).toEqual([a, b, module])
+    expect(index.ownersOf(sha256OfText('old'))).toEqual([module])
     index.set({ ...module, earlier: [] })
-    expect(index.ownersOf(digestOf('old'))).toEqual([])
-    index.set({ ...a, digest: digestOf('other') })
-    expect(index.ownersOf(digestOf('same'))).toEqual([b])
+    expect(index.ownersOf(sha256OfText('old'))).toEqual([])
+    index.set({ ...a, digest: sha256OfText('other') })
+    expect(index.ownersOf(sha256OfText('same'))).toEqual([b])
     expect(index.delete(b.name)).toBe(true)
     expect(index.delete(b.name)).toBe(false)
-    expect(index.ownersOf(digestOf('same'))).toEqual([])
-    expect(index.ownersOf(digestOf('new'))).toHaveLength(1)
+    expect(index.ownersOf(sha256OfText('same'))).toEqual([])
+    expect(index.ownersOf(sha256OfText('new'))).toHaveLength(1)
   })
 
   it('counts items in total and by origin, and sums their sizes', () => {
@@ -133,7 +136,7 @@ describe('CachedItemIndex', () => {
       index.count('provider', 'a'),
     ]).toEqual([6, 1, 0])
     expect(index.bytes('module')).toBe(names.slice(7).join('').length)
-    index.set({ ...itemOf(names[7] ?? ''), size: 1_000 })
+    index.set({ ...createCachedItem(names[7] ?? ''), size: 1_000 })
     index.delete(names[8] ?? '')
     expect(index.bytes('module')).toBe(1_000 + (names[9]?.length ?? 0))
     expect(index.all().map(({ name }) => name)).toEqual([...names.slice(0, 8), names[9]])

@@ -1,26 +1,35 @@
 import { beforeEach, expect, it } from 'vitest'
-import { ItemRemoval } from '../../../../src/server/cache/inventory/item-removal.ts'
-import { writeTo } from '../../mirror/locked-writes.ts'
+import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
+import { createLockingWriter } from '../../mirror/locked-writes.ts'
 import type { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
-import { digestOf, itemOf, moduleId, NO_PINS, never, openStock, packageId, releaseRecord } from './stock-fixture.ts'
+import {
+  createCachedItem,
+  createInventoryFixture,
+  createReleaseRecord,
+  NO_PINS,
+  neverAbortedSignal,
+  parseTestModuleId,
+  parseTestPackageId,
+  sha256OfText,
+} from './stock-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
 const withHost = (text: string): string => `registry.example.test/${text}`
 
 let blobs: MemoryBlobStore
-let cache: ReturnType<typeof openStock>
-let removal: ItemRemoval
+let cache: ReturnType<typeof createInventoryFixture>
+let removal: ItemRemover
 
 beforeEach(async () => {
-  cache = openStock()
+  cache = createInventoryFixture()
   blobs = cache.blobs
-  removal = new ItemRemoval({ ...cache, pins: NO_PINS })
-  await cache.inventory.start(cache.itemRecords, never)
+  removal = new ItemRemover({ ...cache, pins: NO_PINS })
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
 })
 
 async function hasBlob(content: string): Promise<boolean> {
-  return (await blobs.stat(digestOf(content))) !== undefined
+  return (await blobs.stat(sha256OfText(content))) !== undefined
 }
 
 async function addItem(text: string, content = text): Promise<void> {
@@ -38,7 +47,7 @@ it('removing an item deletes its record and blob, and returns the freed bytes', 
   await addItem(A)
   expect(await remove(A)).toBe(A.length)
   expect(await hasBlob(A)).toBe(false)
-  expect((await cache.providerStore.find(packageId(A))).archives.size).toBe(0)
+  expect((await cache.providerStore.find(parseTestPackageId(A))).archives.size).toBe(0)
   expect(cache.inventory.count('provider')).toBe(0)
 })
 
@@ -52,7 +61,7 @@ it('a blob that two items share is deleted only when both are removed', async ()
 })
 
 it('removing an item keeps its blob if a release uses it as a checksum file', async () => {
-  await writeTo(cache.providerStore).saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
+  await createLockingWriter(cache.providerStore).saveRelease(parseTestPackageId(B), createReleaseRecord(B, 'sums of b'))
   await addItem(A, 'sums of b')
   expect(await remove(A)).toBe(0)
   expect(await hasBlob('sums of b')).toBe(true)
@@ -63,13 +72,13 @@ it('removing a module also deletes the archives of its earlier commits', async (
   await cache.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
   expect(await remove('acme/vpc/aws 1.0.0')).toBe(6)
   expect([await hasBlob('new'), await hasBlob('old')]).toEqual([false, false])
-  const { address, version } = moduleId('acme/vpc/aws 1.0.0')
+  const { address, version } = parseTestModuleId('acme/vpc/aws 1.0.0')
   expect(await cache.modules.find({ address, version })).toBeUndefined()
 })
 
 it('an item is not removed if it was replaced after it was selected for removal', async () => {
   await addItem(A, 'new')
-  await removal.remove(itemOf(withHost(A), 'old'), 'invalid')
+  await removal.remove(createCachedItem(withHost(A), 'old'), 'invalid')
   expect(cache.inventory.has(withHost(A))).toBe(true)
 })
 
@@ -78,7 +87,7 @@ it.each([
   ['purged', false],
 ] as const)('only eviction spares an item that is being read (%s, stays: %s)', async (reason, stays) => {
   await addItem(A)
-  await using _reading = await cache.holds.hold(digestOf(A), 'reading')
-  await removal.remove(itemOf(withHost(A), A), reason)
+  await using _reading = await cache.holds.hold(sha256OfText(A), 'reading')
+  await removal.remove(createCachedItem(withHost(A), A), reason)
   expect([cache.inventory.has(withHost(A)), await hasBlob(A)]).toEqual([stays, stays])
 })

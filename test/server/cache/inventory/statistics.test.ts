@@ -1,15 +1,15 @@
 import { expect, it } from 'vitest'
-import { Statistics as StatisticsSchema } from '../../../../src/admin-api/stock.ts'
-import { Statistics, type TrafficTotals } from '../../../../src/server/operations/statistics.ts'
-import { AT, never, openStock } from './stock-fixture.ts'
+import { MirrorStatistics } from '../../../../src/admin-api/stock.ts'
+import { StatisticsCollector, type TrafficTotals } from '../../../../src/server/operations/statistics.ts'
+import { createInventoryFixture, FIXTURE_TIMESTAMP, neverAbortedSignal } from './stock-fixture.ts'
 
 const space = { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null, evictions: { items: 2, bytes: 50 } }
 
 function create(traffic: Partial<TrafficTotals> = {}) {
-  const cache = openStock()
-  const statistics = new Statistics({
-    ...{ mode: 'online', startedAt: Date.parse(AT), inventory: cache.inventory },
-    usage: { top: (count) => [{ name: 'a', hits: count, lastUsedAt: Date.parse(AT) }] },
+  const cache = createInventoryFixture()
+  const statistics = new StatisticsCollector({
+    ...{ mode: 'online', startedAt: Date.parse(FIXTURE_TIMESTAMP), inventory: cache.inventory },
+    usage: { top: (count) => [{ name: 'a', hits: count, lastUsedAt: Date.parse(FIXTURE_TIMESTAMP) }] },
     traffic: async () => ({ answers: {}, sentBytes: 0, receivedBytes: 0, ...traffic }),
     space: async () => space,
     quarantine: async () => ({ files: 1, bytes: 7 }),
@@ -25,11 +25,11 @@ it('cache statistics have the expected values and match the admin API schema', a
   })
   await cache.save('acme/widget 1.0.0 linux_amd64', 'four')
   await cache.saveModule('acme/vpc/aws 1.0.0', 'three')
-  await cache.inventory.start(cache.itemRecords, never)
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
   const stats = await statistics.read()
   expect(stats).toMatchObject({
     ...{
-      startedAt: AT,
+      startedAt: FIXTURE_TIMESTAMP,
       packages: { count: 1, bytes: 4 },
       modules: { count: 1, bytes: 5 },
       hitRatio: 3 / 8,
@@ -39,9 +39,9 @@ it('cache statistics have the expected values and match the admin API schema', a
       disk: { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null },
       evictions: { items: 2, bytes: 50 },
     },
-    ...{ quarantine: { files: 1, bytes: 7 }, top: [{ item: 'a', hits: 20, lastUsedAt: AT }] },
+    ...{ quarantine: { files: 1, bytes: 7 }, top: [{ item: 'a', hits: 20, lastUsedAt: FIXTURE_TIMESTAMP }] },
   })
-  expect(StatisticsSchema.strict().parse(stats)).toEqual(stats)
+  expect(MirrorStatistics.strict().parse(stats)).toEqual(stats)
   expect(Object.keys(stats.disk)).not.toContain('evictions')
 })
 

@@ -1,69 +1,77 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { CachedModule, CachedPackage } from '../../../../src/admin-api/stock.ts'
 import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
-import { Stock, type StockQuery } from '../../../../src/server/operations/stock.ts'
+import { CacheListing, type CacheListingQuery } from '../../../../src/server/operations/stock.ts'
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
-import { writeTo } from '../../mirror/locked-writes.ts'
+import { createLockingWriter } from '../../mirror/locked-writes.ts'
 import {
-  AT,
-  archiveRecord,
-  describingKinds,
-  digestOf,
-  never,
-  openStock,
-  packageId,
-  releaseRecord,
+  createArchiveRecord,
+  createInventoryFixture,
+  createItemDescribers,
+  createReleaseRecord,
+  FIXTURE_TIMESTAMP,
+  neverAbortedSignal,
+  parseTestPackageId,
+  sha256OfText,
 } from './stock-fixture.ts'
 
 const A = 'acme/widget 1.0.0 linux_amd64'
 const withHost = (text: string): string => `registry.example.test/${text}`
 const h1 = parsePackageHash(`h1:${'a'.repeat(43)}=`)
 
-let parts: ReturnType<typeof openStock>
-let cacheListing: Stock
+let parts: ReturnType<typeof createInventoryFixture>
+let cacheListing: CacheListing
 let readRecords: ModuleRecord[]
 
 beforeEach(async () => {
-  parts = openStock()
+  parts = createInventoryFixture()
   readRecords = []
-  cacheListing = new Stock({
+  cacheListing = new CacheListing({
     ...parts,
     usage: {
       of: (name) =>
-        name === withHost(A) ? { lastUsedAt: Date.parse(AT) + 5, hits: 7 } : { lastUsedAt: undefined, hits: 0 },
+        name === withHost(A)
+          ? { lastUsedAt: Date.parse(FIXTURE_TIMESTAMP) + 5, hits: 7 }
+          : { lastUsedAt: undefined, hits: 0 },
     },
     pins: { setsOf: (name) => (name === withHost(A) ? ['ci'] : []) },
-    kinds: describingKinds({
+    kinds: createItemDescribers({
       ...parts,
-      hashes: { find: async (digest) => (digest === digestOf(A) && h1 !== undefined ? [h1] : undefined) },
+      hashes: { find: async (digest) => (digest === sha256OfText(A) && h1 !== undefined ? [h1] : undefined) },
       read: async (record) => {
         readRecords.push(record)
         return { modules: [], otherSources: [], providers: [{ source: withHost('acme/widget'), version: '~> 1.0' }] }
       },
     }),
   })
-  await parts.inventory.start(parts.itemRecords, never)
+  await parts.inventory.start(parts.itemRecords, neverAbortedSignal)
 })
 
-const packages = (query: Partial<StockQuery> = {}) => cacheListing.list('provider', { limit: 100, ...query }, never)
-const modules = (query: Partial<StockQuery> = {}) => cacheListing.list('module', { limit: 100, ...query }, never)
+const packages = (query: Partial<CacheListingQuery> = {}) =>
+  cacheListing.list('provider', { limit: 100, ...query }, neverAbortedSignal)
+const modules = (query: Partial<CacheListingQuery> = {}) =>
+  cacheListing.list('module', { limit: 100, ...query }, neverAbortedSignal)
 
 describe('rows in the list of cached items', () => {
   it('a package row has exactly the fields of the admin API schema', async () => {
     await parts.save(A)
-    const release = { ...releaseRecord(A, 'sums'), firstSeenAt: '2026-01-01T00:00:00.000Z' }
-    await writeTo(parts.providerStore).saveRelease(packageId(A), release)
+    const release = { ...createReleaseRecord(A, 'sums'), firstSeenAt: '2026-01-01T00:00:00.000Z' }
+    await createLockingWriter(parts.providerStore).saveRelease(parseTestPackageId(A), release)
     const page = await packages()
     expect(page).toEqual({
       items: [
         {
           item: withHost(A),
           ...{ origin: 'registry.example.test', namespace: 'acme', type: 'widget', version: '1.0.0' },
-          ...{ platform: 'linux_amd64', filename: 'widget.zip', size: A.length, digest: digestOf(A) },
-          hashes: [`zh:${digestOf(A)}`, h1],
+          ...{ platform: 'linux_amd64', filename: 'widget.zip', size: A.length, digest: sha256OfText(A) },
+          hashes: [`zh:${sha256OfText(A)}`, h1],
           authentication: { rule: 'stated-checksum' },
           archiveUrl: 'https://files.example.test/x.zip',
-          ...{ firstSeenAt: '2026-01-01T00:00:00.000Z', cachedAt: AT, lastUsedAt: '2026-11-30T12:00:00.005Z' },
+          ...{
+            firstSeenAt: '2026-01-01T00:00:00.000Z',
+            cachedAt: FIXTURE_TIMESTAMP,
+            lastUsedAt: '2026-11-30T12:00:00.005Z',
+          },
           ...{ hits: 7, pins: ['ci'] },
         },
       ],
@@ -72,13 +80,23 @@ describe('rows in the list of cached items', () => {
   })
 
   it("a signed package's row has the signer, but no digests of verification files", async () => {
-    const signer = { keyId: 'A', fingerprint: 'a', userId: 'Acme', signedAt: AT, keyExpired: false, weak: false }
-    const digest = digestOf(A)
+    const signer = {
+      keyId: 'A',
+      fingerprint: 'a',
+      userId: 'Acme',
+      signedAt: FIXTURE_TIMESTAMP,
+      keyExpired: false,
+      weak: false,
+    }
+    const digest = sha256OfText(A)
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
-    await writeTo(parts.providerStore).saveArchive(packageId(A), { ...archiveRecord(A), authentication })
+    await createLockingWriter(parts.providerStore).saveArchive(parseTestPackageId(A), {
+      ...createArchiveRecord(A),
+      authentication,
+    })
     const [row] = (await packages()).items
     expect(row?.authentication).toEqual({ rule: 'signed-checksums', signer })
-    expect(row).toMatchObject({ firstSeenAt: AT })
+    expect(row).toMatchObject({ firstSeenAt: FIXTURE_TIMESTAMP })
     expect(CachedPackage.strict().parse(row)).toEqual(row)
   })
 
@@ -92,12 +110,12 @@ describe('rows in the list of cached items', () => {
         name: 'vpc',
         targetSystem: 'aws',
         version: '1.0.0',
-        digest: digestOf('new'),
+        digest: sha256OfText('new'),
       },
-      ...{ revision: 'a'.repeat(40), lastUsedAt: null, hits: 0, pins: [], firstSeenAt: AT },
+      ...{ revision: 'a'.repeat(40), lastUsedAt: null, hits: 0, pins: [], firstSeenAt: FIXTURE_TIMESTAMP },
       calls: { providers: [{ source: withHost('acme/widget') }] },
     })
-    expect(readRecords.map(({ state }) => state.digest)).toEqual([digestOf('new')])
+    expect(readRecords.map(({ state }) => state.digest)).toEqual([sha256OfText('new')])
     expect(CachedModule.strict().parse(row)).toEqual(row)
   })
 })
@@ -126,7 +144,7 @@ describe('the list of cached items', () => {
 
   it('filters packages by origin, namespace, type or search text', async () => {
     for (const text of [A, 'acme/gadget 1.0.0 linux_amd64', 'other/widget 2.0.0 linux_amd64']) await parts.save(text)
-    const found = async (query: Partial<StockQuery>) => (await packages(query)).items.map(({ item }) => item)
+    const found = async (query: Partial<CacheListingQuery>) => (await packages(query)).items.map(({ item }) => item)
     expect(await found({ type: 'widget' })).toEqual([withHost(A), withHost('other/widget 2.0.0 linux_amd64')])
     expect(await found({ origin: 'registry.example.test', namespace: 'acme', type: 'gadget' })).toHaveLength(1)
     expect(await found({ q: 'widget 2' })).toHaveLength(1)
@@ -161,16 +179,16 @@ describe('the list of cached items', () => {
 
   it('waits until the inventory is loaded, unless the caller aborts', async () => {
     await parts.save(A)
-    const fresh = openStock({ records: parts.records })
-    const early = new Stock({
+    const fresh = createInventoryFixture({ records: parts.records })
+    const early = new CacheListing({
       ...fresh,
-      kinds: describingKinds({ ...fresh, hashes: { find: async () => undefined }, read: async () => null }),
+      kinds: createItemDescribers({ ...fresh, hashes: { find: async () => undefined }, read: async () => null }),
       usage: { of: () => ({ lastUsedAt: undefined, hits: 0 }) },
       pins: { setsOf: () => [] },
     })
     await expect(early.list('provider', { limit: 1 }, AbortSignal.timeout(20))).rejects.toThrow()
-    const listing = early.list('provider', { limit: 1 }, never)
-    await fresh.inventory.start(fresh.itemRecords, never)
+    const listing = early.list('provider', { limit: 1 }, neverAbortedSignal)
+    await fresh.inventory.start(fresh.itemRecords, neverAbortedSignal)
     expect((await listing).items).toHaveLength(1)
   })
 })

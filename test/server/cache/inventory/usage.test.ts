@@ -1,23 +1,23 @@
 import { beforeEach, expect, it } from 'vitest'
 import { createLog } from '../../../../src/base/log.ts'
-import { Usage } from '../../../../src/server/cache/inventory/usage.ts'
+import { UsageTracker } from '../../../../src/server/cache/inventory/usage.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
-import { StillClock } from '../../mirror/parts-fixture.ts'
+import { ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 
 let journal: Journal
-let clock: StillClock
+let clock: ManualClock
 let lines: string[]
 
 beforeEach(async () => {
   journal = await new MemoryStateStore().journal('usage')
-  clock = new StillClock()
+  clock = new ManualClock()
   lines = []
 })
 
-async function openUsage(through: Journal = journal): Promise<Usage> {
+async function openUsage(through: Journal = journal): Promise<UsageTracker> {
   const log = createLog({ level: 'warn', format: 'json' }, { write: (line) => lines.push(line) })
-  const usage = new Usage({ journal: through, now: clock.now, log, flushMs: 5 })
+  const usage = new UsageTracker({ journal: through, now: clock.now, log, flushMs: 5 })
   await usage.load()
   return usage
 }
@@ -50,7 +50,7 @@ it('hits that occur while the usage journal is loading are added to the saved co
   before.touch('b')
   await before.close()
   clock.advance(5_000)
-  const usage = new Usage({
+  const usage = new UsageTracker({
     journal,
     now: clock.now,
     log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),

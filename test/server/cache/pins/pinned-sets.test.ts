@@ -1,18 +1,19 @@
 import { beforeEach, expect, it } from 'vitest'
-import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
-import { failureOf, recordingLog, StillClock } from '../../mirror/parts-fixture.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { captureRejection, createRecordingLog, ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 const AWS = 'registry.terraform.io/hashicorp/aws'
 const VPC = 'registry.terraform.io/terraform-aws-modules/vpc/aws'
 
 let records: MemoryRecordStore
-let clock: StillClock
-const open = (log = recordingLog().log): Promise<PinnedSets> => PinnedSets.open({ records, now: clock.now, log })
+let clock: ManualClock
+const open = (log = createRecordingLog().log): Promise<PinSetStore> =>
+  PinSetStore.open({ records, now: clock.now, log })
 
 beforeEach(() => {
   records = new MemoryRecordStore()
-  clock = new StillClock()
+  clock = new ManualClock()
 })
 
 it('a pin protects one package, all platforms of a version, or all versions of an address', async () => {
@@ -67,7 +68,7 @@ it.each([
 ])('pinning the invalid name %j fails, and leaves the set unchanged', async (item, code) => {
   const sets = await open()
   await sets.put('ci', () => ({ items: [AWS] }))
-  expect(await failureOf(sets.put('ci', () => ({ items: [VPC, item] })))).toMatchObject({ code })
+  expect(await captureRejection(sets.put('ci', () => ({ items: [VPC, item] })))).toMatchObject({ code })
   expect(sets.get('ci')?.items).toEqual([AWS])
 })
 
@@ -77,7 +78,7 @@ it('a pin set keeps its previous items if the write fails', async () => {
   records.put = async () => {
     throw new Error('full')
   }
-  await failureOf(sets.put('ci', () => ({ items: [VPC] })))
+  await captureRejection(sets.put('ci', () => ({ items: [VPC] })))
   expect(sets.get('ci')?.items).toEqual([AWS])
   expect(sets.isPinned(`${VPC} 1.0.0`)).toBe(false)
 })
@@ -85,7 +86,7 @@ it('a pin set keeps its previous items if the write fails', async () => {
 it('an unreadable pin set is logged, and the other sets are still loaded', async () => {
   await (await open()).put('good', () => ({ items: [AWS] }))
   await records.put(['pins', 'bad'], { format: 2 })
-  const { log, lines } = recordingLog()
+  const { log, lines } = createRecordingLog()
   const sets = await open(log)
   expect(sets.list().map(({ name }) => name)).toEqual(['good'])
   expect(lines).toContainEqual(expect.objectContaining({ level: 'error', set: 'bad' }))

@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
-import type { Job } from '../../../../src/server/operations/jobs/job.ts'
-import { Pins } from '../../../../src/server/operations/pins.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import type { ReadonlyJob } from '../../../../src/server/operations/jobs/job.ts'
+import { PinSetOperations } from '../../../../src/server/operations/pins.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
@@ -12,17 +12,17 @@ const WIDGET = 'registry.example.test/acme/widget 1.0.0 linux_amd64'
 const REF = { repository: 'git::https://git.test/acme/net', ref: 'refs/heads/main', commit: 'a'.repeat(40) }
 
 /** The ID of a job is its state. */
-async function openPins(): Promise<Pins> {
+async function openPins(): Promise<PinSetOperations> {
   // As right after a start: the items appear only for a caller that waits.
   const items: { name: string; size: number }[] = []
-  return new Pins({
-    sets: await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log: silentLog() }),
+  return new PinSetOperations({
+    sets: await PinSetStore.open({ records: new MemoryRecordStore(), now: Date.now, log: silentLog() }),
     inventory: {
       all: () => items,
       whenComplete: () => setImmediate().then(() => void items.splice(0, 1, { name: WIDGET, size: 1_000 })),
     },
     jobs: {
-      get: (state) => ({ id: 'j', state }) as Job,
+      get: (state) => ({ id: 'j', state }) as ReadonlyJob,
       itemsOf: async () => [{ item: REF.repository, outcome: 'done', bytes: 0, refs: [REF] }],
     },
     readLockFile: async () => [],

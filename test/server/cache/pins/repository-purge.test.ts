@@ -1,15 +1,19 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
 import { createRepositoryOperations } from '../../../../src/server/operations/repositories/repository-operations.ts'
 import { parseRepositoryName } from '../../../../src/terraform/protocol/repository-address.ts'
-import { recordingLog } from '../../mirror/parts-fixture.ts'
+import { createRecordingLog } from '../../mirror/parts-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 const NAME = 'git::https://github.com/acme/net'
 
 test('pinning a git repository waits for a purge that is already removing it', async () => {
-  const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log: recordingLog().log })
+  const pins = await PinSetStore.open({
+    records: new MemoryRecordStore(),
+    now: Date.now,
+    log: createRecordingLog().log,
+  })
   const [started, removal] = [Promise.withResolvers<void>(), Promise.withResolvers<number>()]
   const purge = (): Promise<number> => {
     started.resolve()

@@ -1,16 +1,16 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { CountedWorkspaces } from '../../../../src/server/cache/space/counted-workspaces.ts'
-import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
-import { DiskWorkspaces } from '../../../../src/server/store/disk/workspaces.ts'
-import { failureOf } from '../../mirror/parts-fixture.ts'
-import { makeTempFolder } from '../../store/temp-folder.ts'
+import { SpaceTrackingWorkspaces } from '../../../../src/server/cache/space/counted-workspaces.ts'
+import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
+import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
+import { captureRejection } from '../../mirror/parts-fixture.ts'
+import { createTempDirectory } from '../../store/temp-folder.ts'
 
 const MB = 1_048_576
 
-function openLedger(maxSize: number): SpaceLedger {
-  const ledger = new SpaceLedger({
+function openLedger(maxSize: number): DiskSpaceLedger {
+  const ledger = new DiskSpaceLedger({
     limits: { maxSize, minFree: undefined },
     diskFree: async () => 0,
     shutdown: new AbortController().signal,
@@ -21,9 +21,9 @@ function openLedger(maxSize: number): SpaceLedger {
 }
 
 it('a temporary workspace counts as reserved disk space until it is deleted', async () => {
-  await using directory = await makeTempFolder()
+  await using directory = await createTempDirectory()
   const ledger = openLedger(100 * MB)
-  const workspaces = new CountedWorkspaces(new DiskWorkspaces(directory.path), ledger)
+  const workspaces = new SpaceTrackingWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
   const workspace = await workspaces.create()
   await workspace.run(() => mkdir(join(workspace.path, 'objects')))
   await writeFile(join(workspace.path, 'spool'), Buffer.alloc(3 * MB, 1))
@@ -35,10 +35,10 @@ it('a temporary workspace counts as reserved disk space until it is deleted', as
 })
 
 it('a full cache creates no temporary workspace, and leaves no space reserved', async () => {
-  await using directory = await makeTempFolder()
+  await using directory = await createTempDirectory()
   const ledger = openLedger(MB)
   ledger.setUsed(2 * MB, { isWhole: true })
-  const workspaces = new CountedWorkspaces(new DiskWorkspaces(directory.path), ledger)
-  expect(await failureOf(workspaces.create())).toMatchObject({ code: 'STORAGE_FULL' })
+  const workspaces = new SpaceTrackingWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
+  expect(await captureRejection(workspaces.create())).toMatchObject({ code: 'STORAGE_FULL' })
   expect([ledger.reserved, await readdir(directory.path)]).toEqual([0, []])
 })

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { CachedItem } from '../../../../src/server/cache/inventory/cached-item.ts'
-import { survey } from '../../../../src/server/cache/space/eviction-order.ts'
-import { itemOf } from '../inventory/stock-fixture.ts'
+import { findEvictionCandidates } from '../../../../src/server/cache/space/eviction-order.ts'
+import { createCachedItem } from '../inventory/stock-fixture.ts'
 
 const entry = fc.record({
   content: fc.integer({ min: 0, max: 400 }),
@@ -14,15 +14,15 @@ const entry = fc.record({
 it('an eviction scan lists each least recently used blob once, and sums the pinned bytes', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(entry, { maxLength: 3_000, size: 'max' }), async (entries) => {
-      const items = entries.map((_, index) => itemOf(`registry.example.test/acme/a 1.0.${index} linux_amd64`))
+      const items = entries.map((_, index) => createCachedItem(`registry.example.test/acme/a 1.0.${index} linux_amd64`))
       const contents = entries.map(({ content }, index) => ({
         ...(items[index] as CachedItem),
-        ...itemOf('x a b c', `${content}`),
+        ...createCachedItem('x a b c', `${content}`),
       }))
       const all = contents.map((item, index) => ({ ...item, name: (items[index] as CachedItem).name }))
       const facts = new Map(all.map((item, index) => [item.name, entries[index]]))
       const byDigest = Map.groupBy(all, ({ digest }) => digest)
-      const found = await survey(all, {
+      const found = await findEvictionCandidates(all, {
         ownersOf: ({ digest }) => byDigest.get(digest) ?? [],
         lastUsed: ({ name }) => facts.get(name)?.usedAt ?? 0,
         isPinned: ({ name }) => facts.get(name)?.pinned ?? false,

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { type Eviction, EvictionSources } from '../../../../src/server/cache/space/eviction-sources.ts'
+import { type EvictionResult, EvictionSources } from '../../../../src/server/cache/space/eviction-sources.ts'
 
-const NOTHING: Eviction = { freed: 0, mayFreeMore: false, pinned: 0 }
+const NOTHING: EvictionResult = { freed: 0, mayFreeMore: false, pinned: 0 }
 
 test.each([
   ['is evicted after every archive is gone', NOTHING, 7],

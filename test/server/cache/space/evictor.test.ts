@@ -1,15 +1,22 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { ItemRemoval } from '../../../../src/server/cache/inventory/item-removal.ts'
-import type { SpaceObserver } from '../../../../src/server/cache/observer.ts'
-import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
-import { Evictor } from '../../../../src/server/cache/space/evictor.ts'
-import { OrphanSweep } from '../../../../src/server/cache/space/orphan-sweep.ts'
-import type { BlobHolds } from '../../../../src/server/store/blob-holds.ts'
-import { HoldingBlobStore } from '../../../../src/server/store/holding-blob-store.ts'
-import { writeTo } from '../../mirror/locked-writes.ts'
-import { recordingLog, settle } from '../../mirror/parts-fixture.ts'
+import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
+import type { DiskSpaceObserver } from '../../../../src/server/cache/observer.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { CacheEvictor } from '../../../../src/server/cache/space/evictor.ts'
+import { OrphanBlobSweeper } from '../../../../src/server/cache/space/orphan-sweep.ts'
+import type { BlobHoldTracker } from '../../../../src/server/store/blob-holds.ts'
+import { EvictionSafeBlobStore } from '../../../../src/server/store/holding-blob-store.ts'
+import { createLockingWriter } from '../../mirror/locked-writes.ts'
+import { createRecordingLog, flushEventLoop } from '../../mirror/parts-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
-import { digestOf, moduleId, never, openStock, packageId, releaseRecord } from '../inventory/stock-fixture.ts'
+import {
+  createInventoryFixture,
+  createReleaseRecord,
+  neverAbortedSignal,
+  parseTestModuleId,
+  parseTestPackageId,
+  sha256OfText,
+} from '../inventory/stock-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
@@ -17,35 +24,35 @@ const C = 'acme/c 1.0.0 linux_amd64'
 const M = 'acme/vpc/aws 1.0.0'
 const withHost = (text: string): string => `registry.example.test/${text}`
 
-let cache: ReturnType<typeof openStock>
-let holds: BlobHolds
-let blobs: HoldingBlobStore
-let pins: PinnedSets
-let removal: ItemRemoval
+let cache: ReturnType<typeof createInventoryFixture>
+let holds: BlobHoldTracker
+let blobs: EvictionSafeBlobStore
+let pins: PinSetStore
+let removal: ItemRemover
 let times: Map<string, number>
 let usageLoaded: boolean
-type Eviction = Parameters<SpaceObserver['evicted']>[0]
+type Eviction = Parameters<DiskSpaceObserver['evicted']>[0]
 
 let evicted: string[]
-let evictor: Evictor
+let evictor: CacheEvictor
 let lines: Record<string, unknown>[]
 
 beforeEach(async () => {
-  cache = openStock()
+  cache = createInventoryFixture()
   holds = cache.holds
-  blobs = new HoldingBlobStore(cache.blobs, holds)
-  const { log, lines: logged } = recordingLog()
+  blobs = new EvictionSafeBlobStore(cache.blobs, holds)
+  const { log, lines: logged } = createRecordingLog()
   lines = logged
-  pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log })
-  removal = new ItemRemoval({ ...cache, pins })
+  pins = await PinSetStore.open({ records: new MemoryRecordStore(), now: Date.now, log })
+  removal = new ItemRemover({ ...cache, pins })
   times = new Map()
   usageLoaded = true
   evicted = []
   const observer = { evicted: ({ reason, bytes }: Eviction) => void evicted.push(`${reason} ${bytes}`) }
   const { inventory } = cache
-  const orphans = new OrphanSweep({ inventory, blobs, holds, observer, log })
-  evictor = new Evictor({
-    ...{ inventory, pins, orphans, holds, observer, log, shutdown: never },
+  const orphans = new OrphanBlobSweeper({ inventory, blobs, holds, observer, log })
+  evictor = new CacheEvictor({
+    ...{ inventory, pins, orphans, holds, observer, log, shutdown: neverAbortedSignal },
     removal,
     usage: {
       get isLoaded() {
@@ -57,8 +64,8 @@ beforeEach(async () => {
 })
 
 async function start(): Promise<void> {
-  await cache.inventory.start(cache.itemRecords, never)
-  await settle()
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
+  await flushEventLoop()
 }
 
 async function addItem(text: string, { content = text, usedAt }: { content?: string; usedAt?: number } = {}) {
@@ -69,7 +76,7 @@ async function addItem(text: string, { content = text, usedAt }: { content?: str
 
 async function listCached(): Promise<string[]> {
   const found: string[] = []
-  for (const text of [A, B, C, M]) if ((await blobs.stat(digestOf(text))) !== undefined) found.push(text)
+  for (const text of [A, B, C, M]) if ((await blobs.stat(sha256OfText(text))) !== undefined) found.push(text)
   return found
 }
 
@@ -88,7 +95,7 @@ describe('slow clients during an urgent eviction', () => {
 
   /** Starts a client, and returns a function that lets it take one second's bytes. */
   async function read(text: string, bytesPerSecond: number): Promise<() => void> {
-    const blob = await blobs.open(digestOf(text))
+    const blob = await blobs.open(sha256OfText(text))
     const client = blob?.clients?.add(() => {
       dropped.push(text)
       void blob[Symbol.asyncDispose]()
@@ -114,7 +121,7 @@ describe('slow clients during an urgent eviction', () => {
       await evictor.evict({ urgent: false })
       expect(dropped).toEqual([])
       await evictUrgently()
-      await settle()
+      await flushEventLoop()
       expect(await evictUrgently()).toMatchObject({ freed: A.length })
       expect(dropped).toEqual([A])
     },
@@ -122,7 +129,7 @@ describe('slow clients during an urgent eviction', () => {
 
   it.each<[string, () => Promise<unknown>]>([
     ['a faster client is reading it too', async () => advanceSeconds(60, await read(A, 110_000))],
-    ['the mirror itself reads it', () => blobs.open(digestOf(A))],
+    ['the mirror itself reads it', () => blobs.open(sha256OfText(A))],
     ['it is pinned', () => pins.put('ci', () => ({ items: [withHost(A)] }))],
     ['something else can be evicted', () => addItem(B)],
   ])('a stalled client is not disconnected to evict its archive if %s', async (_, prepare) => {
@@ -185,7 +192,7 @@ describe('eviction', () => {
   it('does not evict an item while it is being read', async () => {
     await start()
     await addItem(A)
-    const open = await blobs.open(digestOf(A))
+    const open = await blobs.open(sha256OfText(A))
     expect(await evictUrgently()).toMatchObject({ freed: 0, mayFreeMore: true })
     await open?.[Symbol.asyncDispose]()
     await expect.poll(() => evictUrgently()).toMatchObject({ freed: A.length })
@@ -194,7 +201,7 @@ describe('eviction', () => {
   it('does not evict a blob whose record is about to be written', async () => {
     await start()
     await addItem(A)
-    const hold = await holds.hold(digestOf(A), 'recording')
+    const hold = await holds.hold(sha256OfText(A), 'recording')
     expect(await evictUrgently()).toMatchObject({ freed: 0, mayFreeMore: true })
     await hold[Symbol.asyncDispose]()
     await expect.poll(() => evictUrgently()).toMatchObject({ freed: A.length })
@@ -216,14 +223,17 @@ describe('eviction', () => {
 
   it('evicts an archive, but keeps its checksums and its frozen release', async () => {
     await start()
-    const { address, version } = packageId(A)
+    const { address, version } = parseTestPackageId(A)
     await blobs.put(Buffer.from('sums'))
-    await writeTo(cache.providerStore).saveRelease({ address, version }, releaseRecord(A, 'sums'))
-    await writeTo(cache.providerStore).saveFreeze({ address, version }, { format: 1, generation: 1, pinnedAt: 'then' })
+    await createLockingWriter(cache.providerStore).saveRelease({ address, version }, createReleaseRecord(A, 'sums'))
+    await createLockingWriter(cache.providerStore).saveFreeze(
+      { address, version },
+      { format: 1, generation: 1, pinnedAt: 'then' },
+    )
     await addItem(A)
     await evictUrgently()
     await evictor.evict({ urgent: false })
-    expect(await blobs.read(digestOf('sums'))).toEqual(Buffer.from('sums'))
+    expect(await blobs.read(sha256OfText('sums'))).toEqual(Buffer.from('sums'))
     const left = await cache.providerStore.find({ address, version })
     expect([left.archives.size, left.release?.generation, left.frozen?.pinnedAt]).toEqual([0, 1, 'then'])
   })
@@ -233,9 +243,11 @@ describe('eviction', () => {
     for (const content of [M, 'before']) await blobs.put(Buffer.from(content))
     await cache.saveModule(M, M, ['before'])
     expect(await evictUrgently()).toMatchObject({ freed: M.length + 'before'.length })
-    const { address, version } = moduleId(M)
+    const { address, version } = parseTestModuleId(M)
     expect(await cache.modules.find({ address, version })).toBeUndefined()
-    expect((await cache.modules.findIncludingRemoved({ address, version }))?.state.tarDigest).toBe(digestOf(`tar ${M}`))
+    expect((await cache.modules.findIncludingRemoved({ address, version }))?.state.tarDigest).toBe(
+      sha256OfText(`tar ${M}`),
+    )
   })
 
   it('logs an item that cannot be deleted, and evicts the next one', async () => {
@@ -277,20 +289,20 @@ describe('orphaned blobs', () => {
   it('the orphan sweep keeps checksum files, and blobs that are being stored or read', async () => {
     await start()
     for (const content of ['coming', 'read', 'sums']) await blobs.put(Buffer.from(content))
-    await using _hold = await cache.holds.hold(digestOf('coming'), 'recording')
-    await using open = await blobs.open(digestOf('read'))
-    await writeTo(cache.providerStore).saveRelease(packageId(A), releaseRecord(A, 'sums'))
+    await using _hold = await cache.holds.hold(sha256OfText('coming'), 'recording')
+    await using open = await blobs.open(sha256OfText('read'))
+    await createLockingWriter(cache.providerStore).saveRelease(parseTestPackageId(A), createReleaseRecord(A, 'sums'))
     expect(await evictor.evict({ urgent: false })).toMatchObject({ freed: 0 })
-    for (const content of ['coming', 'read', 'sums']) expect(await blobs.stat(digestOf(content))).toBeDefined()
+    for (const content of ['coming', 'read', 'sums']) expect(await blobs.stat(sha256OfText(content))).toBeDefined()
     expect(open?.size).toBe(4)
   })
 
   it('orphaned blobs are not deleted until all records are loaded', async () => {
     await blobs.put(Buffer.from('perhaps evidence'))
     await evictor.evict({ urgent: false })
-    expect(await blobs.stat(digestOf('perhaps evidence'))).toBeDefined()
+    expect(await blobs.stat(sha256OfText('perhaps evidence'))).toBeDefined()
     await start()
     await evictor.evict({ urgent: false })
-    expect(await blobs.stat(digestOf('perhaps evidence'))).toBeUndefined()
+    expect(await blobs.stat(sha256OfText('perhaps evidence'))).toBeUndefined()
   })
 })

@@ -5,8 +5,8 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { afterAll, expect, test } from 'vitest'
 import { spoolImport } from '../../../../src/server/cache/space/import-spool.ts'
-import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
-import { DiskWorkspaces } from '../../../../src/server/store/disk/workspaces.ts'
+import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
+import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 
 const directory = await mkdtempDisposable(join(tmpdir(), 'spool-'))
 afterAll(() => directory.remove())
@@ -15,14 +15,14 @@ const { signal } = new AbortController()
 const content = Buffer.alloc(600_000, 'abcdefg')
 
 function createParts(mayEvict: boolean, limits: { maxSize?: number; minFree?: number }, free = 1e12) {
-  const ledger = new SpaceLedger({
+  const ledger = new DiskSpaceLedger({
     limits: { maxSize: undefined, minFree: undefined, ...limits },
     diskFree: async () => free,
     shutdown: signal,
     onFailure: () => undefined,
   })
   ledger.setUsed(0, { isWhole: true })
-  return { workspaces: new DiskWorkspaces(directory.path), ledger, mayEvict }
+  return { workspaces: new DiskTempWorkspaceFactory(directory.path), ledger, mayEvict }
 }
 
 test("in a fleet, an import's temporary copy counts toward maxSize until it is disposed of", async () => {

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
-import type { SpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'
+import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
+import type { DiskSpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'
 
 const BLOCK = 4_096
 const LIMIT = 1_000 * BLOCK
@@ -34,10 +34,10 @@ class World {
   readonly stored: { bytes: number; readUntil: number }[] = []
   tick = 0
   readonly shutdown = new AbortController()
-  readonly ledger: SpaceLedger
+  readonly ledger: DiskSpaceLedger
 
   constructor() {
-    this.ledger = new SpaceLedger({
+    this.ledger = new DiskSpaceLedger({
       limits: { maxSize: LIMIT, minFree: undefined },
       diskFree: async () => Number.POSITIVE_INFINITY,
       shutdown: this.shutdown.signal,
@@ -68,7 +68,7 @@ class World {
     this.peak = Math.max(this.peak, this.used + this.ledger.reserved)
   }
 
-  commit(reservation: SpaceReservation, bytes: number, readFor: number): void {
+  commit(reservation: DiskSpaceReservation, bytes: number, readFor: number): void {
     reservation[Symbol.dispose]()
     this.#add(bytes)
     this.stored.push({ bytes, readUntil: this.tick + readFor })

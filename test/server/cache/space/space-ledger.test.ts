@@ -1,13 +1,13 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { Eviction } from '../../../../src/server/cache/space/eviction-sources.ts'
-import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
-import { archiveLimits } from '../../../../src/server/cache/space/space-limits.ts'
-import type { SpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'
-import { failureOf, settle } from '../../mirror/parts-fixture.ts'
+import type { EvictionResult } from '../../../../src/server/cache/space/eviction-sources.ts'
+import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
+import { getArchiveSpaceLimits } from '../../../../src/server/cache/space/space-limits.ts'
+import type { DiskSpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'
+import { captureRejection, flushEventLoop } from '../../mirror/parts-fixture.ts'
 
 const MB = 1_048_576
-const NOTHING: Eviction = { freed: 0, mayFreeMore: false, pinned: 0 }
+const NOTHING: EvictionResult = { freed: 0, mayFreeMore: false, pinned: 0 }
 
 /** A disk, what is stored on it, and what may be evicted. */
 class FakeDisk {
@@ -18,10 +18,10 @@ class FakeDisk {
   pinned = 0
   readonly evictions: boolean[] = []
   readonly shutdown = new AbortController()
-  readonly ledger: SpaceLedger
+  readonly ledger: DiskSpaceLedger
 
   constructor(limits: { maxSize?: number; minFree?: number }, options: { measured?: boolean } = {}) {
-    this.ledger = new SpaceLedger({
+    this.ledger = new DiskSpaceLedger({
       limits: { maxSize: limits.maxSize, minFree: limits.minFree },
       diskFree: async () => this.free,
       shutdown: this.shutdown.signal,
@@ -44,7 +44,7 @@ class FakeDisk {
   }
 
   /** Converts a reservation to stored bytes. */
-  commit(reservation: SpaceReservation): void {
+  commit(reservation: DiskSpaceReservation): void {
     const { bytes, written } = reservation
     reservation[Symbol.dispose]()
     this.free += written
@@ -107,7 +107,7 @@ describe('disk space reservations', () => {
     expect(disk.evictions.filter((urgent) => urgent).length).toBeLessThanOrEqual(5)
     reservation[Symbol.dispose]()
     // The rest is evicted in the background.
-    await settle()
+    await flushEventLoop()
     expect(disk.used).toBeLessThanOrEqual(9 * MB)
   })
 
@@ -115,7 +115,7 @@ describe('disk space reservations', () => {
     const disk = new FakeDisk({ maxSize: 10 * MB }, { measured: false })
     disk.evictable = [MB, MB]
     disk.ledger.setUsed(20 * MB, { isWhole: true, isExact: false })
-    await settle()
+    await flushEventLoop()
     expect(disk.evictions).toEqual([])
     using reservation = await disk.ledger.reserve()
     expect(reservation.bytes).toBeGreaterThan(0)
@@ -125,23 +125,23 @@ describe('disk space reservations', () => {
   it('with maxSize, a reservation waits until the disk usage is measured', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB }, { measured: false })
     const reserved = trackState(disk.ledger.reserve())
-    await settle()
+    await flushEventLoop()
     expect(reserved.state).toBe('waits')
     disk.store(0)
-    await settle()
+    await flushEventLoop()
     expect(reserved.state).toBe('granted')
   })
 
   it('an archive larger than maxSize is rejected before its download, with a clear message', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     const reservation = await disk.ledger.reserve()
-    const error = await failureOf(reservation.expect(10 * MB + 1))
+    const error = await captureRejection(reservation.expect(10 * MB + 1))
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
     expect(error.message).toMatch(/larger|more than everything/)
     expect(error.message).toContain('archives.maxSize is 10.5 MB')
     expect(disk.evictions).toEqual([])
     await reservation.growTo(10 * MB)
-    expect(await failureOf(reservation.growTo(10 * MB + 1))).toMatchObject({ code: 'STORAGE_FULL' })
+    expect(await captureRejection(reservation.growTo(10 * MB + 1))).toMatchObject({ code: 'STORAGE_FULL' })
   })
 })
 
@@ -179,10 +179,10 @@ describe('reservations in a full cache', () => {
       trackState(old.growTo(3 * MB)),
       trackState(disk.ledger.reserve()),
     ]
-    await settle()
+    await flushEventLoop()
     expect(requests.map(({ state }) => state)).toEqual(['waits', 'waits', 'waits'])
     disk.store(-4 * MB)
-    await settle()
+    await flushEventLoop()
     expect(requests.map(({ state }) => state)).toEqual(['waits', 'granted', 'waits'])
   })
 
@@ -195,15 +195,15 @@ describe('reservations in a full cache', () => {
     await first?.expect(6 * MB)
     await first?.growTo(4 * MB)
     const waiting = trackState(second?.growTo(4 * MB) ?? Promise.reject())
-    await settle()
+    await flushEventLoop()
     expect(waiting.state).toBe('waits')
     await first?.growTo(6 * MB)
     expect(disk.ledger.reserved).toBe(14 * MB)
     if (first !== undefined) disk.commit(first)
-    await settle()
+    await flushEventLoop()
     expect(waiting.state).toBe('waits')
     disk.store(-6 * MB)
-    await settle()
+    await flushEventLoop()
     expect(waiting.state).toBe('granted')
     for (const other of others) other[Symbol.dispose]()
   })
@@ -215,11 +215,11 @@ describe('reservations in a full cache', () => {
     await newer.growTo(5 * MB)
     await newer.growTo(6 * MB)
     const waiting = trackState(old.growTo(7 * MB))
-    await settle()
+    await flushEventLoop()
     await newer.growTo(8 * MB)
     expect(waiting.state).toBe('waits')
     newer[Symbol.dispose]()
-    await settle()
+    await flushEventLoop()
     expect(waiting.state).toBe('granted')
   })
 
@@ -231,13 +231,13 @@ describe('reservations in a full cache', () => {
     await newer.growTo(5 * MB)
     disk.busy = true
     const requests = [trackState(newer.growTo(6 * MB)), trackState(old.growTo(7 * MB))]
-    await settle()
+    await flushEventLoop()
     expect(requests.map(({ state }) => state)).toEqual(['granted', 'waits'])
     await vi.advanceTimersByTimeAsync(10_000)
     await newer.growTo(8 * MB)
     expect(requests[1]?.state).toBe('waits')
     newer[Symbol.dispose]()
-    await settle()
+    await flushEventLoop()
     expect(requests[1]?.state).toBe('granted')
   })
 
@@ -245,7 +245,7 @@ describe('reservations in a full cache', () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.pinned = 9 * MB
     disk.store(11 * MB)
-    const rejected = failureOf(disk.ledger.reserve())
+    const rejected = captureRejection(disk.ledger.reserve())
     await vi.advanceTimersByTimeAsync(4_000)
     const error = await rejected
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
@@ -300,21 +300,21 @@ describe('reservations in a full cache', () => {
     disk.store(11 * MB)
     const controller = new AbortController()
     const [gone, next] = [trackState(disk.ledger.reserve(controller.signal)), trackState(disk.ledger.reserve())]
-    await settle()
+    await flushEventLoop()
     controller.abort(new MirrorError('SHUTTING_DOWN', 'gone', {}))
     disk.store(-5 * MB)
-    await settle()
+    await flushEventLoop()
     expect([gone.state, next.state]).toEqual(['SHUTTING_DOWN', 'granted'])
   })
 
   it('a waiting reservation fails at shutdown, even before the disk usage is measured', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB }, { measured: false })
     const waiting = trackState(disk.ledger.reserve())
-    await settle()
+    await flushEventLoop()
     disk.shutdown.abort(new MirrorError('SHUTTING_DOWN', 'stopping', {}))
-    await settle()
+    await flushEventLoop()
     expect(waiting.state).toBe('SHUTTING_DOWN')
-    expect(await failureOf(disk.ledger.reserve())).toMatchObject({ code: 'SHUTTING_DOWN' })
+    expect(await captureRejection(disk.ledger.reserve())).toMatchObject({ code: 'SHUTTING_DOWN' })
   })
 })
 
@@ -323,10 +323,10 @@ describe('background eviction', () => {
     const disk = new FakeDisk({ maxSize: 100 * MB })
     disk.evictable = Array.from({ length: 50 }, () => MB)
     disk.store(95 * MB)
-    await settle()
+    await flushEventLoop()
     expect(disk.used).toBe(95 * MB)
     disk.store(1)
-    await settle()
+    await flushEventLoop()
     expect(disk.used).toBe(90 * MB + 1 - MB)
     expect(disk.evictions.every((urgent) => !urgent)).toBe(true)
   })
@@ -337,7 +337,7 @@ describe('background eviction', () => {
     disk.store(90 * MB)
     const reservation = await disk.ledger.reserve()
     await reservation.growTo(6 * MB)
-    await settle()
+    await flushEventLoop()
     expect(disk.used).toBeLessThanOrEqual(84 * MB)
   })
 })
@@ -364,7 +364,7 @@ describe('minFree', () => {
     disk.store(10 * MB)
     disk.free = 50 * MB
     disk.evictable = [2 * MB, 3 * MB]
-    const rejected = failureOf(disk.ledger.reserve())
+    const rejected = captureRejection(disk.ledger.reserve())
     await vi.advanceTimersByTimeAsync(4_000)
     const error = await rejected
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
@@ -378,7 +378,7 @@ describe('minFree', () => {
     disk.evictable = Array.from({ length: 50 }, () => MB)
     disk.free = 103 * MB
     await disk.ledger.checkDisk()
-    await settle()
+    await flushEventLoop()
     expect(disk.free).toBe(110 * MB)
   })
 
@@ -388,14 +388,14 @@ describe('minFree', () => {
     disk.free = 120 * MB
     const reservation = await disk.ledger.reserve()
     await reservation.expect(30 * MB)
-    const error = await failureOf(reservation.expect(31 * MB))
+    const error = await captureRejection(reservation.expect(31 * MB))
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
     expect(error.message).toContain('archives.minFree keeps 105 MB free')
   })
 
   it('a reservation fails instead of hanging if the free disk space cannot be read', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
-    const broken = new SpaceLedger({
+    const broken = new DiskSpaceLedger({
       limits: disk.ledger.limits,
       diskFree: async () => {
         throw new MirrorError('STORAGE_FAILED', 'cannot look', { operation: 'look at' })
@@ -403,7 +403,7 @@ describe('minFree', () => {
       shutdown: disk.shutdown.signal,
       onFailure: () => undefined,
     })
-    expect(await failureOf(broken.reserve())).toMatchObject({ code: 'STORAGE_FAILED' })
+    expect(await captureRejection(broken.reserve())).toMatchObject({ code: 'STORAGE_FAILED' })
   })
 })
 
@@ -412,9 +412,9 @@ describe('space that was evicted for a request', () => {
     const step = MB / 4
     const disk = new FakeDisk({ maxSize: 4 * MB })
     const older = [await disk.ledger.reserve(), await disk.ledger.reserve()]
-    const { maxSize: limit = 0 } = archiveLimits(disk.ledger.limits)
+    const { maxSize: limit = 0 } = getArchiveSpaceLimits(disk.ledger.limits)
     disk.store(limit - 2 * step)
-    await settle()
+    await flushEventLoop()
     const eviction = Promise.withResolvers<void>()
     disk.ledger.setEvictor(async ({ urgent }) => {
       if (!urgent || disk.used < limit - 2 * step) return NOTHING
@@ -423,11 +423,11 @@ describe('space that was evicted for a request', () => {
       return { ...NOTHING, freed: step }
     })
     const newer = trackState(disk.ledger.reserve())
-    await settle()
+    await flushEventLoop()
     // One takes the evicted space, and the other becomes the one reservation that may exceed the limit.
     const growing = older.map((reservation) => trackState(reservation.growTo(2 * step)))
     eviction.resolve()
-    await settle()
+    await flushEventLoop()
     expect([...growing, newer].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits'])
   })
 })
@@ -450,7 +450,7 @@ describe('spare space', () => {
     disk.store(150 * MB)
     await disk.ledger.checkDisk()
     using _reservation = await disk.ledger.reserve()
-    await settle()
+    await flushEventLoop()
     expect(evict).not.toHaveBeenCalled()
   })
 })

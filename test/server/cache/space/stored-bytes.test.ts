@@ -3,31 +3,31 @@ import { randomBytes } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { CountedBlobStore } from '../../../../src/server/cache/space/counted-blob-store.ts'
-import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
+import { SpaceTrackingBlobStore } from '../../../../src/server/cache/space/counted-blob-store.ts'
+import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { DiskBlobStore } from '../../../../src/server/store/disk/disk-blob-store.ts'
-import { DurableDirectories } from '../../../../src/server/store/disk/durable-directories.ts'
-import { makeTempFolder } from '../../store/temp-folder.ts'
+import { DurableDirectoryTree } from '../../../../src/server/store/disk/durable-directories.ts'
+import { createTempDirectory } from '../../store/temp-folder.ts'
 
-let directory: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let disk: DiskBlobStore
 const signal = new AbortController().signal
 
 beforeEach(async () => {
-  directory = await makeTempFolder()
-  disk = new DiskBlobStore(new DurableDirectories(directory.path))
+  directory = await createTempDirectory()
+  disk = new DiskBlobStore(new DurableDirectoryTree(directory.path))
 })
 afterEach(() => directory[Symbol.asyncDispose]())
 
-function createStore(blobs = disk): CountedBlobStore {
+function createStore(blobs = disk): SpaceTrackingBlobStore {
   const limits = { maxSize: undefined, minFree: undefined }
-  const ledger = new SpaceLedger({
+  const ledger = new DiskSpaceLedger({
     limits,
     diskFree: async () => 1e12,
     shutdown: signal,
     onFailure: (error) => expect.fail(String(error)),
   })
-  return new CountedBlobStore(blobs, ledger)
+  return new SpaceTrackingBlobStore(blobs, ledger)
 }
 
 function measureWithFind(): number {
@@ -35,7 +35,7 @@ function measureWithFind(): number {
   return text.split('\n').reduce((sum, blocks) => sum + Number(blocks) * 512, 0)
 }
 
-async function storeBlob(store: CountedBlobStore, bytes: Buffer): Promise<string> {
+async function storeBlob(store: SpaceTrackingBlobStore, bytes: Buffer): Promise<string> {
   await using incoming = await store.create()
   await incoming.append(bytes)
   return (await incoming.commit()).digest
@@ -78,7 +78,7 @@ it('a failed blob commit does not change the tracked disk usage', async () => {
       return incoming
     }
   }
-  const store = createStore(new Failing(new DurableDirectories(directory.path)))
+  const store = createStore(new Failing(new DurableDirectoryTree(directory.path)))
   await store.stored.measure(signal)
   await expect(storeBlob(store, randomBytes(500_000))).rejects.toThrow('disk error')
   expect(store.stored.sum).toEqual({ blobs: 0, size: 0, diskBytes: 0 })

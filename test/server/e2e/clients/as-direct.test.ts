@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import {
-  CLIENT,
+  CLIENT_UNDER_TEST,
   CURRENT_PLATFORM,
   createWorkspace,
-  hostConfig,
+  formatHostBlock,
   networkMirrorConfig,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
@@ -20,13 +20,13 @@ const PLATFORMS = [
  * From 4 s on, two sequential origin requests exceed the deadline of one response. At 5 s, OpenTofu has only half a
  * second to spare, which requires an idle machine.
  */
-const SLOW_MS = CLIENT?.product === 'OpenTofu' && process.env.HEAVY === undefined ? 4_200 : 5_000
+const SLOW_MS = CLIENT_UNDER_TEST?.product === 'OpenTofu' && process.env.HEAVY === undefined ? 4_200 : 5_000
 const PROVIDERS = { one: '>= 1', two: '>= 1', three: '>= 1' }
 
 /** Runs `init`, and returns the exit code, the installed providers and their checksums in the lock file. */
 async function init(cliConfig: string, caPem: string, versions: Readonly<Record<string, string>>) {
   const required = Object.fromEntries(
-    Object.entries(versions).map(([name, version]) => [name, { source: `${HOST}/acme/${name}`, version }]),
+    Object.entries(versions).map(([name, version]) => [name, { source: `${REGISTRY_HOST}/acme/${name}`, version }]),
   )
   await using workspace = await createWorkspace({ providers: required, cliConfig, caPem })
   const { code, output } = await workspace.run(['init'])
@@ -72,7 +72,7 @@ describe.runIf(terraformAvailable())('init through the mirror, compared with a d
     const compare = async (version: string) => {
       await using mirror = await startMirror({ origin })
       const [direct, mirrored] = await Promise.all([
-        init(hostConfig(HOST, origin.services()), origin.caPem, { one: version }),
+        init(formatHostBlock(REGISTRY_HOST, origin.services()), origin.caPem, { one: version }),
         init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, { one: version }),
       ])
       expect(direct.result.code, direct.output).toBe(0)
@@ -89,7 +89,7 @@ describe.runIf(terraformAvailable())('init through the mirror, compared with a d
       }
       await using mirror = await startMirror({ origin })
       injectFault(origin)
-      const direct = await init(hostConfig(HOST, origin.services()), origin.caPem, PROVIDERS)
+      const direct = await init(formatHostBlock(REGISTRY_HOST, origin.services()), origin.caPem, PROVIDERS)
       const mirrored = await init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, PROVIDERS)
       expect(mirrored.result, mirrored.output).toEqual(direct.result)
     })

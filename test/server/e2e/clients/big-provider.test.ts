@@ -6,7 +6,7 @@ import { pipeline } from 'node:stream/promises'
 import { expect, test } from 'vitest'
 import { ZipFile } from 'yazl'
 import { spawnMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, hashesIn } from '../../../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, parseLockHashes } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { requires } from '../../../prerequisites.ts'
@@ -47,7 +47,7 @@ test.skipIf(!HEAVY || terraformAvailable() === undefined || !filesAvailable())(
     const lock = async () => {
       const run = await terraform.run(['init'], { timeoutMs: TIMEOUT_MS })
       expect(run.code, run.output).toBe(0)
-      return hashesIn(await terraform.lockFile())
+      return parseLockHashes(await terraform.lockFile())
     }
     expect(await lock()).toEqual([h1])
     await expect.poll(hashes, { timeout: 120_000, interval: 250 }).toEqual([zh, h1])

@@ -1,19 +1,24 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import {
-  type Client,
   type ClientConfigurationOptions,
   formatClientConfiguration,
+  type TerraformOrTofu,
 } from '../../../../src/terraform/protocol/client-configuration.ts'
-import { SELF_SIGNED } from '../../../fixtures/client-differences.ts'
+import { SELF_SIGNED_LABEL } from '../../../fixtures/client-differences.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST, requestsSeen, requireWidget } from '../../../fixtures/mirror-workspace.ts'
+import {
+  createMirrorWorkspace,
+  listLoggedRequests,
+  REGISTRY_HOST,
+  requireWidgetProvider,
+} from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { CURRENT_PLATFORM, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { CURRENT_PLATFORM, formatHostBlock, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 const HOST_WITH_PORT = 'ported.example.test:8443'
 const OUTSIDE = 'outside.example.test'
 /** The OpenTofu configuration also works for Terraform, which ignores the one option that it does not know. */
-const CLIENTS: readonly Client[] = ['terraform', 'tofu']
+const CLIENTS: readonly TerraformOrTofu[] = ['terraform', 'tofu']
 
 const stack = new AsyncDisposableStack()
 let origin: TestOrigin
@@ -21,7 +26,7 @@ let outside: TestOrigin
 let mirror: TestMirror
 
 beforeAll(async () => {
-  origin = stack.use(await startOrigin({ hosts: [HOST, HOST_WITH_PORT] }))
+  origin = stack.use(await startOrigin({ hosts: [REGISTRY_HOST, HOST_WITH_PORT] }))
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
   await origin.publish({ provider: `${HOST_WITH_PORT}/acme/ported`, version: '1.0.0' })
   outside = stack.use(await startOrigin({ hosts: [OUTSIDE] }))
@@ -30,19 +35,23 @@ beforeAll(async () => {
 })
 afterAll(() => stack.disposeAsync())
 
-function print(client: Client, form: Pick<ClientConfigurationOptions, 'door' | 'direct'>, served: string[]): string {
+function print(
+  client: TerraformOrTofu,
+  form: Pick<ClientConfigurationOptions, 'door' | 'direct'>,
+  served: string[],
+): string {
   // Includes registry.opentofu.org, so that the configuration for that host is tested too.
   const origins = [...served, 'registry.opentofu.org', '*.corp.example']
   return formatClientConfiguration({ ...form, client, baseUrl: mirror.url, origins })
 }
 
-const widget = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
+const widget = `${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 const secret = `${OUTSIDE}/corp/secret/0.1.0/${CURRENT_PLATFORM}`
 const ported = `${HOST_WITH_PORT}/acme/ported/1.0.0/${CURRENT_PLATFORM}`
 
 describe.skipIf(terraformAvailable() === undefined)('the output of client-config, with the real client', () => {
   test.each(CLIENTS)('the %s configuration with only a network mirror installs a provider', async (client) => {
-    const cliConfig = print(client, { door: 'mirror', direct: false }, [HOST])
+    const cliConfig = print(client, { door: 'mirror', direct: false }, [REGISTRY_HOST])
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
@@ -53,27 +62,27 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
   test.each(CLIENTS)(
     'the %s configuration with `direct` uses it only for hosts that the mirror does not serve',
     async (client) => {
-      const seen = requestsSeen(mirror).length
+      const seen = listLoggedRequests(mirror).length
       // The CLI cannot override a host's address, so a host block replaces discovery for the outside host.
       // The mirrored host's block points to a closed port, so init would fail if it queried that host directly.
       const cliConfig =
-        print(client, { door: 'mirror', direct: true }, [HOST, HOST_WITH_PORT]) +
-        hostConfig(OUTSIDE, outside.services()) +
-        hostConfig(HOST, { 'providers.v1': 'https://127.0.0.1:1/' })
-      const providers = { ...requireWidget(), secret: { source: `${OUTSIDE}/corp/secret` } }
+        print(client, { door: 'mirror', direct: true }, [REGISTRY_HOST, HOST_WITH_PORT]) +
+        formatHostBlock(OUTSIDE, outside.services()) +
+        formatHostBlock(REGISTRY_HOST, { 'providers.v1': 'https://127.0.0.1:1/' })
+      const providers = { ...requireWidgetProvider(), secret: { source: `${OUTSIDE}/corp/secret` } }
       await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers, caPem: outside.caPem })
       const run = await terraform.run(['init'])
       expect(run.code, run.output).toBe(0)
       expect(await terraform.installed()).toEqual([secret, widget])
-      await expect.poll(() => requestsSeen(mirror).length).toBeGreaterThan(seen)
+      await expect.poll(() => listLoggedRequests(mirror).length).toBeGreaterThan(seen)
     },
   )
 
   test('a host with a port, which network mirrors do not support, falls back to `direct`', async () => {
     const cliConfig =
-      print('terraform', { door: 'mirror', direct: true }, [HOST, HOST_WITH_PORT]) +
-      hostConfig(HOST_WITH_PORT, origin.services(HOST_WITH_PORT))
-    const providers = { ...requireWidget(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
+      print('terraform', { door: 'mirror', direct: true }, [REGISTRY_HOST, HOST_WITH_PORT]) +
+      formatHostBlock(HOST_WITH_PORT, origin.services(HOST_WITH_PORT))
+    const providers = { ...requireWidgetProvider(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers, caPem: origin.caPem })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
@@ -89,13 +98,13 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
   )(
     'the $client configuration (setup $door, direct $direct) also installs from a host with a port',
     async ({ client, ...form }) => {
-      const cliConfig = print(client, form, [HOST, HOST_WITH_PORT])
-      const providers = { ...requireWidget(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
+      const cliConfig = print(client, form, [REGISTRY_HOST, HOST_WITH_PORT])
+      const providers = { ...requireWidgetProvider(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
       await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers })
       const run = await terraform.run(['init'])
       expect(run.code, run.output).toBe(0)
       expect(await terraform.installed()).toEqual([ported, widget])
-      if (form.door === 'host') expect(run.output).toContain(`${SELF_SIGNED}, key ID ${origin.key.keyId}`)
+      if (form.door === 'host') expect(run.output).toContain(`${SELF_SIGNED_LABEL}, key ID ${origin.key.keyId}`)
     },
   )
 })

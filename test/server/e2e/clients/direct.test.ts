@@ -1,18 +1,23 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { ARCHIVE_FAILED, SELF_SIGNED } from '../../../fixtures/client-differences.ts'
+import { ARCHIVE_FAILURE_OUTPUT, SELF_SIGNED_LABEL } from '../../../fixtures/client-differences.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, errorsLogged, HOST, requireWidget } from '../../../fixtures/mirror-workspace.ts'
+import {
+  createMirrorWorkspace,
+  formatLoggedErrors,
+  REGISTRY_HOST,
+  requireWidgetProvider,
+} from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import {
   CURRENT_PLATFORM,
-  hostConfig,
+  formatHostBlock,
   networkMirrorConfig,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
 
 const OUTSIDE = 'outside.example.test'
-const widget100 = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
-const widget110 = `${HOST}/acme/widget/1.1.0/${CURRENT_PLATFORM}`
+const widget100 = `${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
+const widget110 = `${REGISTRY_HOST}/acme/widget/1.1.0/${CURRENT_PLATFORM}`
 
 describe.skipIf(terraformAvailable() === undefined)('terraform with a network mirror and a `direct` fallback', () => {
   test('a version that the mirror has not fetched yet installs through the mirror', async () => {
@@ -56,7 +61,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a network mi
     await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
-    expect(run.output).toContain(`${SELF_SIGNED}, key ID ${other.key.keyId}`)
+    expect(run.output).toContain(`${SELF_SIGNED_LABEL}, key ID ${other.key.keyId}`)
     expect(await terraform.installed()).toEqual([widget110])
     expect(origin.count('archive')).toBe(0)
   })
@@ -81,11 +86,11 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a network mi
     await using mirror = await startMirror({ origin })
 
     await using terraform = await createMirrorWorkspace(mirror, {
-      providers: { ...requireWidget(), secret: { source: `${OUTSIDE}/corp/secret` } },
+      providers: { ...requireWidgetProvider(), secret: { source: `${OUTSIDE}/corp/secret` } },
       cliConfig:
         networkMirrorConfig(mirror.baseUrl, { direct: true }) +
-        hostConfig(HOST, origin.services()) +
-        hostConfig(OUTSIDE, outside.services()),
+        formatHostBlock(REGISTRY_HOST, origin.services()) +
+        formatHostBlock(OUTSIDE, outside.services()),
       caPem: `${origin.caPem}\n${outside.caPem}`,
     })
     const run = await terraform.run(['init'])
@@ -93,7 +98,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a network mi
     expect(await terraform.installed()).toEqual([`${OUTSIDE}/corp/secret/0.1.0/${CURRENT_PLATFORM}`, widget100])
     expect(outside.count('archive')).toBe(1)
     expect(origin.count('archive')).toBe(1)
-    await expect.poll(() => errorsLogged(mirror)).toContain('ORIGIN_NOT_ALLOWED')
+    await expect.poll(() => formatLoggedErrors(mirror)).toContain('ORIGIN_NOT_ALLOWED')
   })
 
   test("init falls back to `direct` for a platform that the mirror's origin does not have", async () => {
@@ -123,7 +128,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a network mi
     expect(await terraform.installed()).toEqual([])
     expect(other.count('archive')).toBe(0)
     await expect
-      .poll(() => errorsLogged(mirror))
+      .poll(() => formatLoggedErrors(mirror))
       .toMatch(/UPSTREAM_UNREACHABLE: .*registry\.example\.test.*ECONNREFUSED/)
   })
 
@@ -141,10 +146,10 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a network mi
     await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
-    expect(run.output).toMatch(ARCHIVE_FAILED)
+    expect(run.output).toMatch(ARCHIVE_FAILURE_OUTPUT)
     expect(await terraform.installed()).toEqual([])
     expect(other.count('archive')).toBe(0)
-    await expect.poll(() => errorsLogged(mirror)).toMatch(/UPSTREAM_STATUS: .*503/)
+    await expect.poll(() => formatLoggedErrors(mirror)).toMatch(/UPSTREAM_STATUS: .*503/)
   })
 })
 
@@ -171,15 +176,15 @@ describe('a misconfigured base URL', () => {
     expect(run.code).toBe(1)
     expect(run.output).toContain('was not found in any of the search locations')
     expect(origin.requests).toEqual([])
-    await expect.poll(() => errorsLogged(mirror)).toContain(`ROUTE_NOT_FOUND`)
-    await expect.poll(() => errorsLogged(mirror)).toContain(`url = "${mirror.baseUrl}"`)
+    await expect.poll(() => formatLoggedErrors(mirror)).toContain(`ROUTE_NOT_FOUND`)
+    await expect.poll(() => formatLoggedErrors(mirror)).toContain(`url = "${mirror.baseUrl}"`)
   })
 
   test.each([
-    `/${HOST}/acme/widget/index.json`,
-    `/${HOST}/acme/widget/1.0.0.json`,
-    `/v1/providers/${HOST}/index.json`,
-    `/v1/providers/${HOST}/acme/widget/index.json`,
+    `/${REGISTRY_HOST}/acme/widget/index.json`,
+    `/${REGISTRY_HOST}/acme/widget/1.0.0.json`,
+    `/v1/providers/${REGISTRY_HOST}/index.json`,
+    `/v1/providers/${REGISTRY_HOST}/acme/widget/index.json`,
   ])('%s returns a 404 that shows the correct base URL', async (path) => {
     const response = await mirror.request(path)
     expect(response.status).toBe(404)
@@ -195,7 +200,7 @@ describe('a misconfigured base URL', () => {
   test.each([
     '/v1/providers/acme/widget/versions',
     '/v1/providers/acme/widget/1.0.0/download/linux/amd64',
-    `/providers/${HOST}/acme/widget/versions`,
+    `/providers/${REGISTRY_HOST}/acme/widget/versions`,
   ])("the misplaced registry request %s returns a 404 that shows the registry's base URL", async (path) => {
     const response = await mirror.request(path)
     expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
@@ -211,7 +216,8 @@ describe('a misconfigured base URL', () => {
 function createFallbackWorkspace(mirror: TestMirror, origin: TestOrigin, { version }: { version?: string } = {}) {
   return createMirrorWorkspace(mirror, {
     ...(version === undefined ? {} : { version }),
-    cliConfig: networkMirrorConfig(mirror.baseUrl, { direct: true }) + hostConfig(HOST, origin.services()),
+    cliConfig:
+      networkMirrorConfig(mirror.baseUrl, { direct: true }) + formatHostBlock(REGISTRY_HOST, origin.services()),
     caPem: origin.caPem,
   })
 }

@@ -2,9 +2,14 @@ import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { hashesLocked, SENDS_HEAD } from '../../../fixtures/client-differences.ts'
+import { CLIENT_SENDS_HEAD, getExpectedLockHashes } from '../../../fixtures/client-differences.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST, hashesIn, requestsSeen } from '../../../fixtures/mirror-workspace.ts'
+import {
+  createMirrorWorkspace,
+  listLoggedRequests,
+  parseLockHashes,
+  REGISTRY_HOST,
+} from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import {
   CURRENT_PLATFORM,
@@ -15,7 +20,7 @@ import {
 
 const MINUTE_MS = 60_000
 /** index.json, VERSION.json and the archive. Some clients also send a HEAD request for the archive. */
-const COLD_REQUESTS = SENDS_HEAD ? 4 : 3
+const COLD_REQUESTS = CLIENT_SENDS_HEAD ? 4 : 3
 
 describe.skipIf(terraformAvailable() === undefined)('terraform init through the mirror', () => {
   test('installs a signed provider, and requests each file once from the mirror and once from the origin', async () => {
@@ -27,14 +32,16 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     const run = await terraform.run(['init'])
     expect(run.output).toContain('(verified checksum)')
     expect(run.code).toBe(0)
-    expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
-    expect(hashesIn(await terraform.lockFile())).toEqual(hashesLocked(release.package(CURRENT_PLATFORM)))
+    expect(await terraform.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+    expect(parseLockHashes(await terraform.lockFile())).toEqual(
+      getExpectedLockHashes(release.package(CURRENT_PLATFORM)),
+    )
     await expect
-      .poll(() => requestsSeen(mirror))
+      .poll(() => listLoggedRequests(mirror))
       .toEqual([
         'GET acme/widget index.json',
         'GET acme/widget 1.0.0.json',
-        ...(SENDS_HEAD ? [`HEAD acme/widget 1.0.0 ${CURRENT_PLATFORM}`] : []),
+        ...(CLIENT_SENDS_HEAD ? [`HEAD acme/widget 1.0.0 ${CURRENT_PLATFORM}`] : []),
         `GET acme/widget 1.0.0 ${CURRENT_PLATFORM}`,
       ])
     expect(origin.counts).toMatchObject({
@@ -51,13 +58,13 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     const types = ['widget', 'widget-beta', 'null', 'a1', 'foo-rc1', 'http', 'tls', 'random', 'time', 'archive']
     await Promise.all(types.map((type) => origin.publish({ provider: `acme/${type}`, version: '4.57.0' })))
     await using mirror = await startMirror({ origin })
-    const providers = Object.fromEntries(types.map((type) => [type, { source: `${HOST}/acme/${type}` }]))
+    const providers = Object.fromEntries(types.map((type) => [type, { source: `${REGISTRY_HOST}/acme/${type}` }]))
     await using terraform = await createMirrorWorkspace(mirror, { providers })
 
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual(
-      types.map((type) => `${HOST}/acme/${type}/4.57.0/${CURRENT_PLATFORM}`).toSorted(),
+      types.map((type) => `${REGISTRY_HOST}/acme/${type}/4.57.0/${CURRENT_PLATFORM}`).toSorted(),
     )
     expect(origin.count('archive')).toBe(types.length)
     expect(origin.count('discovery')).toBe(1)
@@ -72,9 +79,9 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     await using open = await createMirrorWorkspace(mirror, { version: '>= 1.0.0' })
 
     await exact.run(['init'])
-    expect(await exact.installed()).toEqual([`${HOST}/acme/widget/1.2.0-beta.1/${CURRENT_PLATFORM}`])
+    expect(await exact.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.2.0-beta.1/${CURRENT_PLATFORM}`])
     await open.run(['init'])
-    expect(await open.installed()).toEqual([`${HOST}/acme/widget/1.1.0/${CURRENT_PLATFORM}`])
+    expect(await open.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.1.0/${CURRENT_PLATFORM}`])
   })
 
   test.each(['1.2.0+build.7', '2.0.0-rc.1+exp.sha.5114f85'])('installs version %s', async (version) => {
@@ -85,8 +92,10 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
 
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
-    expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/${version}/${CURRENT_PLATFORM}`])
-    expect(hashesIn(await terraform.lockFile())).toEqual(hashesLocked(release.package(CURRENT_PLATFORM)))
+    expect(await terraform.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/${version}/${CURRENT_PLATFORM}`])
+    expect(parseLockHashes(await terraform.lockFile())).toEqual(
+      getExpectedLockHashes(release.package(CURRENT_PLATFORM)),
+    )
   })
 
   test('init -upgrade finds a new version as soon as the cached version list has expired', async () => {
@@ -116,12 +125,12 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     await using mirror = await startMirror({ origin })
     await using terraform = await createMirrorWorkspace(mirror)
     await terraform.run(['init'])
-    await expect.poll(() => requestsSeen(mirror)).toHaveLength(COLD_REQUESTS)
+    await expect.poll(() => listLoggedRequests(mirror)).toHaveLength(COLD_REQUESTS)
     origin.reset()
 
     const run = await terraform.run(['init'])
     expect(run.output).toContain('Using previously-installed')
-    await expect.poll(() => requestsSeen(mirror).slice(COLD_REQUESTS)).toEqual(['GET acme/widget index.json'])
+    await expect.poll(() => listLoggedRequests(mirror).slice(COLD_REQUESTS)).toEqual(['GET acme/widget index.json'])
     expect(origin.requests).toEqual([])
   })
 
@@ -133,12 +142,12 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     const env = { TF_PLUGIN_CACHE_DIR: cache.path }
     await using first = await createMirrorWorkspace(mirror, { env })
     await first.run(['init'])
-    await expect.poll(() => requestsSeen(mirror)).toHaveLength(COLD_REQUESTS)
+    await expect.poll(() => listLoggedRequests(mirror)).toHaveLength(COLD_REQUESTS)
 
     await using second = await createMirrorWorkspace(mirror, { env, lockFile: await first.lockFile() })
     const run = await second.run(['init', '-lockfile=readonly'])
     expect(run.code, run.output).toBe(0)
-    await expect.poll(() => requestsSeen(mirror).slice(COLD_REQUESTS)).toEqual(['GET acme/widget index.json'])
+    await expect.poll(() => listLoggedRequests(mirror).slice(COLD_REQUESTS)).toEqual(['GET acme/widget index.json'])
   })
 
   test('two concurrent inits on a cold cache cause only one archive download from the origin', async () => {
@@ -155,7 +164,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(origin.count('archive')).toBe(1)
     expect(origin.count('versions')).toBe(1)
     for (const { lockFile } of [one, two]) {
-      expect(hashesIn(await lockFile())).toEqual(hashesLocked(release.package(CURRENT_PLATFORM)))
+      expect(parseLockHashes(await lockFile())).toEqual(getExpectedLockHashes(release.package(CURRENT_PLATFORM)))
     }
   })
 
@@ -197,8 +206,8 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/elsewhere', version: '1.0.0', platforms: ['plan9_386'] })
     await using mirror = await startMirror({ origin })
-    const absent = { widget: { source: `${HOST}/acme/absent` } }
-    const elsewhere = { widget: { source: `${HOST}/acme/elsewhere` } }
+    const absent = { widget: { source: `${REGISTRY_HOST}/acme/absent` } }
+    const elsewhere = { widget: { source: `${REGISTRY_HOST}/acme/elsewhere` } }
     await using first = await createMirrorWorkspace(mirror, { providers: absent })
     await using second = await createMirrorWorkspace(mirror, { providers: elsewhere })
 

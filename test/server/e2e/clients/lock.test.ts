@@ -1,15 +1,20 @@
 import { describe, expect, test } from 'vitest'
-import { hashesLocked } from '../../../fixtures/client-differences.ts'
+import { getExpectedLockHashes } from '../../../fixtures/client-differences.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import {
   createMirrorWorkspace,
-  HOST,
-  hashesIn,
-  requestsSeen,
-  requireWidget,
+  listLoggedRequests,
+  parseLockHashes,
+  REGISTRY_HOST,
+  requireWidgetProvider,
 } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { CURRENT_PLATFORM, createWorkspace, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import {
+  CURRENT_PLATFORM,
+  createWorkspace,
+  formatHostBlock,
+  terraformAvailable,
+} from '../../../fixtures/terraform-cli.ts'
 
 /** Two platforms other than this machine's. */
 const OTHER_PLATFORMS = ['darwin_arm64', 'linux_arm64', 'windows_amd64']
@@ -33,9 +38,11 @@ describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror'
     const run = await cold.run(args)
     expect(run.code, run.output).toBe(0)
     const lock = await cold.lockFile()
-    expect(hashesIn(lock).toSorted()).toEqual(hashesLocked(...LOCKED_PLATFORMS.map((each) => release.package(each))))
+    expect(parseLockHashes(lock).toSorted()).toEqual(
+      getExpectedLockHashes(...LOCKED_PLATFORMS.map((each) => release.package(each))),
+    )
     for (const platform of LOCKED_PLATFORMS) {
-      await expect.poll(() => requestsSeen(mirror)).toContain(`GET acme/widget 1.0.0 ${platform}`)
+      await expect.poll(() => listLoggedRequests(mirror)).toContain(`GET acme/widget 1.0.0 ${platform}`)
     }
 
     // Repeats the command with an existing and a new lock file, now that VERSION.json lists h1 as well as zh. zh comes
@@ -60,13 +67,13 @@ describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror'
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const lock = await lockAtOrigin(origin, ['init'])
-    expect(hashesIn(lock)).toHaveLength(1 + release.packages.length)
+    expect(parseLockHashes(lock)).toHaveLength(1 + release.packages.length)
     await using mirror = await startMirror({ origin })
 
     await using here = await createMirrorWorkspace(mirror, { lockFile: lock })
     const run = await here.run(['init', '-lockfile=readonly'])
     expect(run.code, run.output).toBe(0)
-    expect(await here.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+    expect(await here.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
     expect(await here.lockFile()).toBe(lock)
 
     // The lock file has only zh hashes for the other platforms, so only the origin's exact bytes match.
@@ -74,7 +81,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror'
       await using elsewhere = await createMirrorWorkspace(mirror, { lockFile: lock })
       const run = await elsewhere.run(['providers', 'lock', `-net-mirror=${mirror.baseUrl}`, `-platform=${platform}`])
       expect(run.code, run.output).toBe(0)
-      expect(hashesIn(await elsewhere.lockFile())).toContain(release.package(platform).h1)
+      expect(parseLockHashes(await elsewhere.lockFile())).toContain(release.package(platform).h1)
     }
   })
 
@@ -82,7 +89,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror'
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/gadget', version: '2.3.4' })
     const [other = ''] = OTHER_PLATFORMS
-    const providers = { gadget: { source: `${HOST}/acme/gadget` } }
+    const providers = { gadget: { source: `${REGISTRY_HOST}/acme/gadget` } }
     const platforms = [`-platform=${CURRENT_PLATFORM}`, `-platform=${other}`]
     const lock = await lockAtOrigin(origin, ['providers', 'lock', ...platforms], providers)
     await using mirror = await startMirror({ origin })
@@ -120,7 +127,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror'
     const mirrored = await terraform.lockFile()
 
     const platforms = LOCKED_PLATFORMS.map((each) => `-platform=${each}`)
-    const direct = hostConfig(HOST, origin.services())
+    const direct = formatHostBlock(REGISTRY_HOST, origin.services())
     await using grown = await createMirrorWorkspace(mirror, {
       lockFile: mirrored,
       cliConfig: direct,
@@ -129,16 +136,20 @@ describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror'
     const run = await grown.run(['providers', 'lock', ...platforms])
     expect(run.code, run.output).toBe(0)
     expect(await grown.lockFile()).toBe(await lockAtOrigin(origin, ['providers', 'lock', ...platforms]))
-    expect(hashesIn(await grown.lockFile())).toEqual(expect.arrayContaining(hashesIn(mirrored)))
-    expect(hashesIn(await grown.lockFile())).toContain(`zh:${release.package(CURRENT_PLATFORM).sha256}`)
+    expect(parseLockHashes(await grown.lockFile())).toEqual(expect.arrayContaining(parseLockHashes(mirrored)))
+    expect(parseLockHashes(await grown.lockFile())).toContain(`zh:${release.package(CURRENT_PLATFORM).sha256}`)
   })
 })
 
 /** The lock file that the CLI writes when it queries the origin directly. */
-async function lockAtOrigin(origin: TestOrigin, args: readonly string[], providers = requireWidget()): Promise<string> {
+async function lockAtOrigin(
+  origin: TestOrigin,
+  args: readonly string[],
+  providers = requireWidgetProvider(),
+): Promise<string> {
   await using terraform = await createWorkspace({
     providers,
-    cliConfig: hostConfig(HOST, origin.services()),
+    cliConfig: formatHostBlock(REGISTRY_HOST, origin.services()),
     caPem: origin.caPem,
   })
   const run = await terraform.run(args)

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { ARCHIVE_FAILED, hashesLocked } from '../../../fixtures/client-differences.ts'
+import { ARCHIVE_FAILURE_OUTPUT, getExpectedLockHashes } from '../../../fixtures/client-differences.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import {
   createMirrorWorkspace,
-  errorsLogged,
-  HOST,
-  hashesIn,
-  requestsSeen,
+  formatLoggedErrors,
+  listLoggedRequests,
+  parseLockHashes,
+  REGISTRY_HOST,
 } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
@@ -34,8 +34,8 @@ describe.skipIf(terraformAvailable() === undefined)('terraform during an origin 
     await using second = await createMirrorWorkspace(mirror, { version: '1.0.0' })
     const run = await second.run(['init'])
     expect(run.code, run.output).toBe(0)
-    expect(await second.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
-    expect(hashesIn(await second.lockFile())).toEqual(hashesLocked(release.package(CURRENT_PLATFORM)))
+    expect(await second.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+    expect(parseLockHashes(await second.lockFile())).toEqual(getExpectedLockHashes(release.package(CURRENT_PLATFORM)))
   })
 
   test.each(['1.0.0', '1.2.0-beta.1+build.7'])(
@@ -56,15 +56,15 @@ describe.skipIf(terraformAvailable() === undefined)('terraform during an origin 
       expect(Object.keys(archives).toSorted()).toEqual(release.packages.map(({ platform }) => platform).toSorted())
       expect(archives[OTHER].hashes).toEqual([`zh:${release.package(OTHER).sha256}`])
 
-      const before = requestsSeen(mirror).length
+      const before = listLoggedRequests(mirror).length
       const run = await terraform.run(['providers', 'lock', `-net-mirror=${mirror.baseUrl}`, `-platform=${OTHER}`])
       expect(run.code).toBe(1)
       expect(run.output).toContain(`Could not retrieve providers for locking`)
-      expect(run.output).toMatch(ARCHIVE_FAILED)
+      expect(run.output).toMatch(ARCHIVE_FAILURE_OUTPUT)
       expect(await terraform.lockFile()).toBe(lock)
-      await expect.poll(() => requestsSeen(mirror).slice(before)).toContain(`GET acme/widget ${version} ${OTHER}`)
+      await expect.poll(() => listLoggedRequests(mirror).slice(before)).toContain(`GET acme/widget ${version} ${OTHER}`)
       await expect
-        .poll(() => errorsLogged(mirror))
+        .poll(() => formatLoggedErrors(mirror))
         .toMatch(/UPSTREAM_UNREACHABLE: .*registry\.example\.test.*ECONNREFUSED/)
     },
   )
@@ -79,11 +79,11 @@ describe.skipIf(terraformAvailable() === undefined)('terraform during an origin 
     await origin.stop()
 
     await using terraform = await createMirrorWorkspace(mirror, {
-      providers: { gadget: { source: `${HOST}/acme/gadget` } },
+      providers: { gadget: { source: `${REGISTRY_HOST}/acme/gadget` } },
     })
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
-    expect(run.output).toMatch(ARCHIVE_FAILED)
+    expect(run.output).toMatch(ARCHIVE_FAILURE_OUTPUT)
     expect(run.output).not.toContain('was not found')
   })
 
@@ -122,7 +122,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform during an origin 
       await using second = await createMirrorWorkspace(mirror, { version: '1.0.0', lockFile: await first.lockFile() })
       const run = await second.run(['init', '-lockfile=readonly'])
       expect(run.code, run.output).toBe(0)
-      expect(await second.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+      expect(await second.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
     }
     expect(origin.count('archive')).toBe(1)
   })

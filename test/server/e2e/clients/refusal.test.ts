@@ -1,22 +1,22 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST, requestsSeen } from '../../../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, listLoggedRequests, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import { registryArchivePath, registryConfig } from '../../../fixtures/registry-client.ts'
-import { CLIENT, CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import { registryArchivePath, registryCliConfig } from '../../../fixtures/registry-client.ts'
+import { CLIENT_UNDER_TEST, CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 /** Clients print only the status line of a rejection, so that line must say what is wrong. */
 
 const PROVIDER = 'acme/forged'
-const providers = { forged: { source: `${HOST}/${PROVIDER}` } }
+const providers = { forged: { source: `${REGISTRY_HOST}/${PROVIDER}` } }
 
 let origin: TestOrigin
 let mirror: TestMirror
 
 beforeAll(async () => {
   origin = await startOrigin()
-  await origin.publish({ provider: PROVIDER, version: '1.0.0', listedKeys: [await createOriginKey()] })
+  await origin.publish({ provider: PROVIDER, version: '1.0.0', listedKeys: [await createOriginSigningKey()] })
   mirror = await startMirror({ origin })
 })
 afterAll(async () => {
@@ -45,7 +45,7 @@ test('a rejected archive returns 422 to OpenTofu, which then does not retry, and
 describe.skipIf(terraformAvailable() === undefined)("the client's error output", () => {
   test.each([
     ['a network mirror', undefined],
-    ['a registry', () => registryConfig(mirror.url)],
+    ['a registry', () => registryCliConfig(mirror.url)],
   ])('init reports the invalid signature when it uses the mirror as %s', async (_protocol, cliConfig) => {
     await using terraform = await createMirrorWorkspace(mirror, {
       providers,
@@ -60,12 +60,14 @@ describe.skipIf(terraformAvailable() === undefined)("the client's error output",
     await origin.publish({ provider: 'acme/altered', version: '1.0.0' })
     using _ = origin.fault({ kind: 'archive', provider: 'acme/altered' }, { wrongBytes: true })
     await using terraform = await createMirrorWorkspace(mirror, {
-      providers: { altered: { source: `${HOST}/acme/altered` } },
+      providers: { altered: { source: `${REGISTRY_HOST}/acme/altered` } },
     })
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
     // Terraform shows only the status code.
-    expect(run.output).toMatch(CLIENT?.product === 'OpenTofu' ? /422 .*\(CHECKSUM_MISMATCH: / : /\b502\b/)
-    expect(requestsSeen(mirror).filter((request) => request.startsWith('GET acme/altered 1.0.0 '))).toHaveLength(1)
+    expect(run.output).toMatch(CLIENT_UNDER_TEST?.product === 'OpenTofu' ? /422 .*\(CHECKSUM_MISMATCH: / : /\b502\b/)
+    expect(listLoggedRequests(mirror).filter((request) => request.startsWith('GET acme/altered 1.0.0 '))).toHaveLength(
+      1,
+    )
   })
 })

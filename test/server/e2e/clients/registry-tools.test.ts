@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { freePort } from '../../../fixtures/free-port.ts'
-import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { jsonReply } from '../../../fixtures/origin/reply.ts'
 import { publishSampleModules } from '../../../fixtures/origin/sample-modules.ts'
-import { follow } from '../../../fixtures/registry-client.ts'
+import { resolveMirrorLink } from '../../../fixtures/registry-client.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 /** Tests for tools other than Terraform and OpenTofu that use the registry protocols. */
@@ -29,18 +29,18 @@ beforeAll(async () => {
   await publishSampleModules(origin, opened)
   const port = await freePort()
   publicUrl = `https://localhost:${port}/terraform/`
-  const config = { listen: { port }, admin: { listen: { port: 0 } }, defaultOrigin: HOST, publicUrl }
+  const config = { listen: { port }, admin: { listen: { port: 0 } }, defaultOrigin: REGISTRY_HOST, publicUrl }
   mirror = opened.use(await startMirror({ origin, now: clock.now, config }))
 })
 afterAll(() => opened.disposeAsync())
 
-function requestByOtherName(path: string): Promise<Answer> {
+function requestByOtherName(path: string): Promise<TestMirrorResponse> {
   return mirror.request(path, { headers: { host: OTHER_NAME } })
 }
 
 describe('service discovery', () => {
   const endpoints = [
-    ['of the mirror itself', '/.well-known/terraform.json', HOST, '../'],
+    ['of the mirror itself', '/.well-known/terraform.json', REGISTRY_HOST, '../'],
     ['of one origin', '/other.example.test/.well-known/terraform.json', 'other.example.test', '../../'],
     [
       'of a host that is not served',
@@ -77,13 +77,13 @@ test('a trusted proxy that rewrites Host can pass the public host in Forwarded o
   const config = (trustedProxies: string[]) => ({
     admin: 'off',
     listen: { port, trustedProxies },
-    defaultOrigin: HOST,
+    defaultOrigin: REGISTRY_HOST,
     publicUrl,
   })
   await using behind = await startMirror({ origin, config: config(['127.0.0.1', '::1']) })
   const { host, hostname } = new URL(publicUrl)
   const isAbsolute = async (forwarded: Record<string, string>) => {
-    const path = `/v1/providers/${HOST}/${PROVIDER}/1.0.0/download/linux/amd64`
+    const path = `/v1/providers/${REGISTRY_HOST}/${PROVIDER}/1.0.0/download/linux/amd64`
     const response = await behind.request(path, { headers: { host: OTHER_NAME, ...forwarded } })
     return response.json().download_url.startsWith(publicUrl)
   }
@@ -96,14 +96,14 @@ test('a trusted proxy that rewrites Host can pass the public host in Forwarded o
 })
 
 describe('links in responses', () => {
-  const metadataPath = `/v1/providers/${HOST}/${PROVIDER}/1.0.0/download/linux/amd64`
-  const location = `/v1/modules/${HOST}/${MODULE}/1.0.0/download`
+  const metadataPath = `/v1/providers/${REGISTRY_HOST}/${PROVIDER}/1.0.0/download/linux/amd64`
+  const location = `/v1/modules/${REGISTRY_HOST}/${MODULE}/1.0.0/download`
 
   test('provider download links are absolute for the public host name, and relative for any other', async () => {
     const absolute = (await mirror.request(metadataPath)).json()
     const relative = (await requestByOtherName(metadataPath)).json()
     for (const key of ['download_url', 'shasums_url', 'shasums_signature_url']) {
-      const path = follow(metadataPath, relative[key])
+      const path = resolveMirrorLink(metadataPath, relative[key])
       expect(relative[key]).toMatch(/^\.\.\//)
       expect(absolute[key]).toBe(`${publicUrl}${path.slice(1)}`)
       expect((await mirror.request(path)).status).toBe(200)
@@ -127,7 +127,7 @@ describe('a registry path without an origin', () => {
   ])('%s is served from the default origin', async (path) => {
     const [kind = '', ...rest] = path.split('/')
     const short = await requestByOtherName(`/v1/${path}`)
-    const full = await requestByOtherName(`/v1/${kind}/${HOST}/${rest.join('/')}`)
+    const full = await requestByOtherName(`/v1/${kind}/${REGISTRY_HOST}/${rest.join('/')}`)
     expect(short.status).toBeLessThan(300)
     expect([short.status, short.headers['x-terraform-get'], short.body]).toEqual([
       full.status,
@@ -140,11 +140,11 @@ describe('a registry path without an origin', () => {
     const path = `/v1/providers/${PROVIDER}/1.0.0/download/linux/amd64`
     const { download_url, shasums_url, shasums_signature_url } = (await requestByOtherName(path)).json()
     for (const link of [download_url, shasums_url, shasums_signature_url]) {
-      expect((await mirror.request(follow(path, link))).status).toBe(200)
+      expect((await mirror.request(resolveMirrorLink(path, link))).status).toBe(200)
     }
     const endpoint = `/v1/modules/${MODULE}/1.0.0/download`
     const [archive = ''] = String((await requestByOtherName(endpoint)).headers['x-terraform-get']).split('?')
-    expect((await mirror.request(follow(endpoint, archive))).status).toBe(200)
+    expect((await mirror.request(resolveMirrorLink(endpoint, archive))).status).toBe(200)
   })
 })
 
@@ -152,8 +152,8 @@ describe('informational metadata', () => {
   test("a module's source URL is passed on without its credentials and query", async () => {
     const source = 'https://me:secret@git.example.test/acme/net?token=secret'
     const modules = [{ source, versions: [{ version: '1.0.0' }] }]
-    origin.page(HOST, '/v1/modules/acme/sourced/aws/versions', jsonReply(200, { modules }))
-    const response = await mirror.request(`/v1/modules/${HOST}/acme/sourced/aws/versions`)
+    origin.page(REGISTRY_HOST, '/v1/modules/acme/sourced/aws/versions', jsonReply(200, { modules }))
+    const response = await mirror.request(`/v1/modules/${REGISTRY_HOST}/acme/sourced/aws/versions`)
     expect(response.json()).toEqual({
       modules: [{ source: 'https://git.example.test/acme/net', versions: [{ version: '1.0.0' }] }],
     })
@@ -161,22 +161,22 @@ describe('informational metadata', () => {
 
   test('version details come from the origin, and are served stale while the origin fails', async () => {
     const details = { id: 'acme/widget/1.0.0', source: 'https://git.example.test/acme/widget', docs: [{ id: 1 }] }
-    origin.page(HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(200, details))
-    const request = () => mirror.request(`/v1/providers/${HOST}/acme/widget/1.0.0`)
+    origin.page(REGISTRY_HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(200, details))
+    const request = () => mirror.request(`/v1/providers/${REGISTRY_HOST}/acme/widget/1.0.0`)
     const first = await request()
     expect([first.status, first.json()]).toEqual([200, details])
     expect((await request()).headers['terramirror-cache']).toBe('hit')
     expect((await mirror.request('/v1/providers/acme/widget/1.0.0')).json()).toEqual(details)
 
     clock.advance(301_000)
-    origin.page(HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(500, {}))
+    origin.page(REGISTRY_HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(500, {}))
     const stale = await request()
     expect([stale.headers['terramirror-cache'], stale.json()]).toEqual(['stale', details])
   })
 
   test('version details return 404 if the origin does not provide them', async () => {
     await origin.publish({ provider: 'acme/plain', version: '1.0.0' })
-    const response = await mirror.request(`/v1/providers/${HOST}/acme/plain/1.0.0`)
+    const response = await mirror.request(`/v1/providers/${REGISTRY_HOST}/acme/plain/1.0.0`)
     expect([response.status, response.json().code]).toEqual([404, 'VERSION_NOT_FOUND'])
   })
 })

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { ARCHIVE_FAILED } from '../../../fixtures/client-differences.ts'
+import { ARCHIVE_FAILURE_OUTPUT } from '../../../fixtures/client-differences.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, errorsLogged, HOST } from '../../../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, formatLoggedErrors, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import {
   CURRENT_PLATFORM,
-  hostConfig,
+  formatHostBlock,
   networkMirrorConfig,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
@@ -51,13 +51,13 @@ const TAMPERINGS: readonly Tampering[] = [
     what: 'the signing key is not the listed key',
     cause: /SIGNATURE_INVALID/,
     async publish(origin) {
-      await origin.publish({ ...widget, key: await createOriginKey(), listedKeys: [origin.key] })
+      await origin.publish({ ...widget, key: await createOriginSigningKey(), listedKeys: [origin.key] })
     },
   },
   {
     what: 'the key is revoked',
     cause: /SIGNATURE_INVALID: .*revoked/i,
-    publish: async (origin) => origin.publish({ ...widget, key: await createOriginKey({ revoked: true }) }),
+    publish: async (origin) => origin.publish({ ...widget, key: await createOriginSigningKey({ revoked: true }) }),
   },
   {
     what: 'the release is unsigned',
@@ -91,21 +91,22 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a compromise
 
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
-    expect(run.output).toMatch(ARCHIVE_FAILED)
+    expect(run.output).toMatch(ARCHIVE_FAILURE_OUTPUT)
     expect(await terraform.installed()).toEqual([])
     expect(await terraform.lockFile()).toBe('')
-    await expect.poll(() => errorsLogged(mirror)).toMatch(tampering.cause)
+    await expect.poll(() => formatLoggedErrors(mirror)).toMatch(tampering.cause)
   })
 
   test("a `direct` block does not bypass the mirror's rejection of a release", async () => {
     await using origin = await startOrigin()
-    const key = await createOriginKey()
+    const key = await createOriginSigningKey()
     await origin.publish({ ...widget, key, listedKeys: [origin.key] })
     await using honest = await startOrigin()
     await honest.publish(widget)
     await using mirror = await startMirror({ origin })
     await using terraform = await createMirrorWorkspace(mirror, {
-      cliConfig: networkMirrorConfig(mirror.baseUrl, { direct: true }) + hostConfig(HOST, honest.services()),
+      cliConfig:
+        networkMirrorConfig(mirror.baseUrl, { direct: true }) + formatHostBlock(REGISTRY_HOST, honest.services()),
       caPem: honest.caPem,
     })
 
@@ -145,7 +146,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a compromise
     const run = await second.run(['init', '-lockfile=readonly'])
     expect(run.code, run.output).toBe(0)
     await expect
-      .poll(() => errorsLogged(mirror))
+      .poll(() => formatLoggedErrors(mirror))
       .toMatch(/RELEASE_CHANGED: .*was [0-9a-f]{64}, and is now [0-9a-f]{64}/)
   })
 })

@@ -6,7 +6,12 @@ import { text } from 'node:stream/consumers'
 import { connect } from 'node:tls'
 import { describe, expect, test } from 'vitest'
 import { spawnMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST, requestsSeen, requireWidget } from '../../../fixtures/mirror-workspace.ts'
+import {
+  createMirrorWorkspace,
+  listLoggedRequests,
+  REGISTRY_HOST,
+  requireWidgetProvider,
+} from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import {
   CURRENT_PLATFORM,
@@ -14,18 +19,18 @@ import {
   networkMirrorConfig,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
-import { createTestAuthority, type TestAuthority } from '../../../fixtures/tls-fixture.ts'
-import { startTlsFront } from '../../../fixtures/tls-front.ts'
+import { createTestCa, type TestCa } from '../../../fixtures/tls-fixture.ts'
+import { startReverseProxy } from '../../../fixtures/tls-front.ts'
 import { BASE_ENV, QUOTED_PROGRAM } from '../../../programs.ts'
 
-const WIDGET = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
+const WIDGET = `${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 
 describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform and the mirror', () => {
   test('the setup snippet that `serve` prints works in a shell that has only PATH set', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await spawnMirror({ origin })
-    await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig: '' })
+    await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig: '' })
 
     const snippet = extractSnippet(mirror.stdout)
     expect(snippet).toContain('export TF_CLI_CONFIG_FILE=')
@@ -41,7 +46,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using parent = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
     await using mirror = await spawnMirror({ origin, directory: join(parent.path, "it's $HOME `here`") })
-    await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig: '' })
+    await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig: '' })
 
     const run = await paste(extractSnippet(mirror.stdout), terraform.dir)
     expect(run.code, run.output).toBe(0)
@@ -58,14 +63,14 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     await using terraform = await createWorkspace({
-      providers: requireWidget(),
+      providers: requireWidgetProvider(),
       cliConfig: networkMirrorConfig(mirror.baseUrl),
       caPem: origin.caPem,
     })
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
     expect(run.output).toContain('certificate signed by unknown authority')
-    expect(requestsSeen(mirror)).toEqual([])
+    expect(listLoggedRequests(mirror)).toEqual([])
   })
 
   test("the mirror's CA certificate stays valid after a restart", async () => {
@@ -75,7 +80,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     const { caPem } = mirror
     await mirror.restart()
     await using terraform = await createWorkspace({
-      providers: requireWidget(),
+      providers: requireWidgetProvider(),
       cliConfig: networkMirrorConfig(mirror.baseUrl),
       caPem,
     })
@@ -94,7 +99,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     for (const name of process.platform === 'linux' ? ['localhost', '127.0.0.2'] : ['localhost']) {
       for (const caPem of [before, mirror.caPem]) {
         const cliConfig = networkMirrorConfig(mirror.baseUrl.replace('localhost', name))
-        await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig, caPem })
+        await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig, caPem })
         codes.push((await terraform.run(['init'])).code)
       }
     }
@@ -107,7 +112,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
       await using origin = await startOrigin()
       for (const version of ['1.0.0', '1.0.1+build.7']) await origin.publish({ provider: 'acme/widget', version })
       await using mirror = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-      await using proxy = await startTlsFront({ prefix, target: mirror.url.replace('localhost', '127.0.0.1') })
+      await using proxy = await startReverseProxy({ prefix, target: mirror.url.replace('localhost', '127.0.0.1') })
 
       for (const version of ['1.0.0', '1.0.1+build.7']) {
         await using terraform = await createMirrorWorkspace(mirror, {
@@ -117,15 +122,15 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
         })
         const run = await terraform.run(['init'])
         expect(run.code, run.output).toBe(0)
-        expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/${version}/${CURRENT_PLATFORM}`])
+        expect(await terraform.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/${version}/${CURRENT_PLATFORM}`])
       }
       expect(proxy.unmatchedPaths).toEqual([])
     },
   )
 
   test('the mirror serves a configured certificate, and picks up its replacement without a restart', async () => {
-    const before = await createTestAuthority()
-    const after = await createTestAuthority()
+    const before = await createTestCa()
+    const after = await createTestCa()
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using directory = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
@@ -136,9 +141,9 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
       caPem: before.caPem,
       config: { listen: { port: 0, tls: { certFile: './server.pem', keyFile: './server-key.pem' } } },
     })
-    const initTrusting = async ({ caPem }: TestAuthority) => {
+    const initTrusting = async ({ caPem }: TestCa) => {
       const cliConfig = networkMirrorConfig(mirror.baseUrl)
-      await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig, caPem })
+      await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig, caPem })
       return await terraform.run(['init'])
     }
 
@@ -172,7 +177,7 @@ async function paste(snippet: string, cwd: string): Promise<{ code: number; outp
   return { code: await code, output: output.join('') }
 }
 
-async function writeCertificate(directory: string, ca: TestAuthority): Promise<void> {
+async function writeCertificate(directory: string, ca: TestCa): Promise<void> {
   const { cert, key } = await ca.issue(['localhost', '127.0.0.1'])
   await writeFile(join(directory, 'server.pem'), cert)
   await writeFile(join(directory, 'server-key.pem'), key)

@@ -3,19 +3,24 @@ import { appendFile, mkdir, open, readdir, readFile, rm, stat, truncate, writeFi
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import {
-  askArchive,
-  assertListed,
-  assertRight,
-  blobFile,
-  PLATFORM,
-  publishArchive,
+  assertArchiveServed,
+  assertDigestListed,
+  getBlobFilePath,
+  publishTestArchive,
+  requestTestArchive,
   sha256,
   startWarmMirror,
-  VERSION,
-  waitForH1,
+  TEST_PLATFORM,
+  TEST_VERSION,
+  waitForH1Record,
 } from '../../../fixtures/cached-archive.ts'
 import { openDownload } from '../../../fixtures/download.ts'
-import { type LocalMirror, prepareFolder, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import {
+  type InProcessTestMirror,
+  prepareMirrorDirectory,
+  startMirror,
+  type TestMirror,
+} from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
@@ -26,7 +31,7 @@ let archive: PublishedPackage
 
 beforeAll(async () => {
   origin = await startOrigin()
-  archive = await publishArchive(origin)
+  archive = await publishTestArchive(origin)
 })
 
 afterEach(() => origin.reset())
@@ -74,11 +79,16 @@ interface Damaged {
 /** Has the mirror cache the archive of a new provider, and damages the file. */
 async function cacheAndDamage(mirror: TestMirror, { damage }: Damage): Promise<Damaged> {
   const provider = origin.unusedProvider()
-  const release = await origin.publish({ provider, version: VERSION, platforms: [PLATFORM], archiveBytes: 1_000_000 })
-  const archive = release.package(PLATFORM)
-  assertRight(await askArchive(mirror, provider), archive)
-  await waitForH1(mirror, archive.sha256)
-  await damage(blobFile(mirror, archive.sha256))
+  const release = await origin.publish({
+    provider,
+    version: TEST_VERSION,
+    platforms: [TEST_PLATFORM],
+    archiveBytes: 1_000_000,
+  })
+  const archive = release.package(TEST_PLATFORM)
+  assertArchiveServed(await requestTestArchive(mirror, provider), archive)
+  await waitForH1Record(mirror, archive.sha256)
+  await damage(getBlobFilePath(mirror, archive.sha256))
   origin.reset()
   return { provider, archive }
 }
@@ -121,11 +131,11 @@ describe('a damaged archive after a restart', () => {
     async ({ name, setAside }) => {
       const { provider, archive } = fetched.get(name) ?? expect.unreachable()
       const before = await countDamaged(mirror)
-      assertRight(await askArchive(mirror, provider), archive)
+      assertArchiveServed(await requestTestArchive(mirror, provider), archive)
       expect(origin.count('archive')).toBe(1)
       await assertQuarantined(mirror, archive, setAside, before)
-      expect((await askArchive(mirror, provider)).headers['terramirror-cache']).toBe('hit')
-      expect(sha256(await readFile(blobFile(mirror, archive.sha256)))).toBe(archive.sha256)
+      expect((await requestTestArchive(mirror, provider)).headers['terramirror-cache']).toBe('hit')
+      expect(sha256(await readFile(getBlobFilePath(mirror, archive.sha256)))).toBe(archive.sha256)
     },
   )
 
@@ -135,25 +145,25 @@ describe('a damaged archive after a restart', () => {
       const { provider, archive } = unreachable.get(name) ?? expect.unreachable()
       await origin.stop()
       for (let attempt = 0; attempt < 2; attempt++) {
-        const rejected = await askArchive(mirror, provider)
+        const rejected = await requestTestArchive(mirror, provider)
         expect(rejected.status).toBe(502)
         expect(rejected.json()).toMatchObject({
           code: 'UPSTREAM_UNREACHABLE',
           request_id: rejected.headers['x-request-id'],
         })
       }
-      expect((await mirror.version(provider, VERSION)).status).toBe(200)
+      expect((await mirror.version(provider, TEST_VERSION)).status).toBe(200)
       await origin.start()
-      assertRight(await askArchive(mirror, provider), archive)
+      assertArchiveServed(await requestTestArchive(mirror, provider), archive)
     },
   )
 
   test.each(damages)('HEAD does not report a wrong length for a cached archive that is $name', async ({ name }) => {
     const { provider, archive } = announced.get(name) ?? expect.unreachable()
-    const head = await mirror.archive(provider, VERSION, PLATFORM, { method: 'HEAD' })
+    const head = await mirror.archive(provider, TEST_VERSION, TEST_PLATFORM, { method: 'HEAD' })
     expect(head.status).toBe(200)
     expect([undefined, String(archive.body.size)]).toContain(head.headers['content-length'])
-    assertRight(await askArchive(mirror, provider), archive)
+    assertArchiveServed(await requestTestArchive(mirror, provider), archive)
   })
 })
 
@@ -171,8 +181,8 @@ describe('a damaged archive without a restart', () => {
       const before = await countDamaged(mirror)
       const { provider, archive } = await cacheAndDamage(mirror, each)
       if (each.unnoticed) now += 2 * HOUR_MS + 1
-      const responses = await Promise.all([1, 2, 3].map(() => askArchive(mirror, provider)))
-      for (const response of responses) assertRight(response, archive)
+      const responses = await Promise.all([1, 2, 3].map(() => requestTestArchive(mirror, provider)))
+      for (const response of responses) assertArchiveServed(response, archive)
       expect(origin.count('archive')).toBe(1)
       await assertQuarantined(mirror, archive, each.setAside, before)
     },
@@ -180,13 +190,13 @@ describe('a damaged archive without a restart', () => {
 })
 
 describe('a damaged archive in a sealed mirror', () => {
-  let mirror: LocalMirror
+  let mirror: InProcessTestMirror
   const archives = new Map<string, Damaged>()
   beforeAll(async () => {
     mirror = await startMirror({ origin })
     for (const each of damages) archives.set(each.name, await cacheAndDamage(mirror, each))
     await mirror.stop()
-    await prepareFolder({ origin, directory: mirror.directory, config: { mode: 'sealed' } })
+    await prepareMirrorDirectory({ origin, directory: mirror.directory, config: { mode: 'sealed' } })
     await mirror.start()
     origin.reset()
     return () => mirror[Symbol.asyncDispose]()
@@ -194,7 +204,7 @@ describe('a damaged archive in a sealed mirror', () => {
 
   test.each(damages)('a sealed mirror returns NOT_CACHED for a cached archive that is $name', async ({ name }) => {
     const { provider } = archives.get(name) ?? expect.unreachable()
-    const rejected = await askArchive(mirror, provider)
+    const rejected = await requestTestArchive(mirror, provider)
     expect(rejected.status).toBe(404)
     expect(rejected.json()).toMatchObject({ code: 'NOT_CACHED' })
     expect(origin.requests).toEqual([])
@@ -203,25 +213,25 @@ describe('a damaged archive in a sealed mirror', () => {
 
 test('an unreadable cached archive returns 500 instead of an empty 200, and is fetched again once removed', async () => {
   await using mirror = await startWarmMirror({ origin }, archive)
-  await rm(blobFile(mirror, archive.sha256))
-  await mkdir(blobFile(mirror, archive.sha256))
-  const response = await askArchive(mirror)
+  await rm(getBlobFilePath(mirror, archive.sha256))
+  await mkdir(getBlobFilePath(mirror, archive.sha256))
+  const response = await requestTestArchive(mirror)
   expect(response.status).toBe(500)
   expect(response.json()).toMatchObject({ code: 'STORAGE_FAILED' })
-  await rm(blobFile(mirror, archive.sha256), { recursive: true })
-  assertRight(await askArchive(mirror), archive)
+  await rm(getBlobFilePath(mirror, archive.sha256), { recursive: true })
+  assertArchiveServed(await requestTestArchive(mirror), archive)
 })
 
 test('damaged checksum and signature files do not stop the mirror from serving and listing the archive', async () => {
   await using mirror = await startWarmMirror({ origin }, archive)
   for (const shard of await readdir(join(mirror.dataDir, 'blobs', 'sha256'))) {
     for (const digest of await readdir(join(mirror.dataDir, 'blobs', 'sha256', shard))) {
-      if (digest !== archive.sha256) await truncate(blobFile(mirror, digest), 1)
+      if (digest !== archive.sha256) await truncate(getBlobFilePath(mirror, digest), 1)
     }
   }
   await mirror.restart()
-  assertRight(await askArchive(mirror), archive)
-  await assertListed(mirror, archive)
+  assertArchiveServed(await requestTestArchive(mirror), archive)
+  await assertDigestListed(mirror, archive)
 })
 
 test.each(['shrinks', 'is emptied'])(
@@ -231,18 +241,18 @@ test.each(['shrinks', 'is emptied'])(
     const provider = 'acme/large'
     const release = await origin.publish({
       provider,
-      version: VERSION,
-      platforms: [PLATFORM],
+      version: TEST_VERSION,
+      platforms: [TEST_PLATFORM],
       archiveBytes: 30_000_000,
     })
-    const large = release.package(PLATFORM)
+    const large = release.package(TEST_PLATFORM)
     await using mirror = await startMirror({ origin })
-    const path = mirror.archivePath(provider, VERSION, PLATFORM)
+    const path = mirror.archivePath(provider, TEST_VERSION, TEST_PLATFORM)
     await mirror.request(path, { method: 'HEAD' })
     const download = await openDownload(mirror, path)
     await download.until(1)
     download.pause()
-    await truncate(blobFile(mirror, large.sha256), how === 'shrinks' ? 25_000_000 : 0)
+    await truncate(getBlobFilePath(mirror, large.sha256), how === 'shrinks' ? 25_000_000 : 0)
     download.resume()
     const { bytes, complete } = await download.end
     expect(complete).toBe(false)

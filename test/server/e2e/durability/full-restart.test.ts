@@ -4,17 +4,17 @@ import { mkdtempDisposable, open, rm, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import {
-  askArchive,
-  assertRight,
-  PLATFORM,
-  PROVIDER,
-  publishArchive,
+  assertArchiveServed,
+  publishTestArchive,
+  requestTestArchive,
   sha256,
-  VERSION,
+  TEST_PLATFORM,
+  TEST_PROVIDER,
+  TEST_VERSION,
 } from '../../../fixtures/cached-archive.ts'
-import { prepareFolder, type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
+import { prepareMirrorDirectory, type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 import { prefers } from '../../../prerequisites.ts'
@@ -27,9 +27,9 @@ let fresh: PublishedPackage
 
 beforeAll(async () => {
   origin = await startOrigin()
-  cached = await publishArchive(origin)
-  const release = await origin.publish({ provider: NEW_PROVIDER, version: VERSION, archiveBytes: 900_000 })
-  fresh = release.package(PLATFORM)
+  cached = await publishTestArchive(origin)
+  const release = await origin.publish({ provider: NEW_PROVIDER, version: TEST_VERSION, archiveBytes: 900_000 })
+  fresh = release.package(TEST_PLATFORM)
 })
 afterAll(() => origin[Symbol.asyncDispose]())
 
@@ -73,10 +73,10 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
     before: () => Promise<void> = async () => undefined,
   ): Promise<SpawnedMirror> {
     const mirror = await spawnMirror({ origin, directory })
-    assertRight(await askArchive(mirror), cached)
+    assertArchiveServed(await requestTestArchive(mirror), cached)
     await stop(mirror, signal)
     await before()
-    await prepareFolder({ origin, directory, config })
+    await prepareMirrorDirectory({ origin, directory, config })
     await fill(directory)
     await mirror.start()
     return mirror
@@ -89,8 +89,8 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
   }
 
   async function purge(mirror: SpawnedMirror): Promise<void> {
-    const path = `/packages/${origin.hosts[0]}/${PROVIDER}/${VERSION}`
-    expect(await askAdmin(mirror, path, { method: 'DELETE' })).toMatchObject({ status: 200 })
+    const path = `/packages/${origin.hosts[0]}/${TEST_PROVIDER}/${TEST_VERSION}`
+    expect(await requestAdmin(mirror, path, { method: 'DELETE' })).toMatchObject({ status: 200 })
   }
 
   test.each<NodeJS.Signals>(['SIGTERM', 'SIGKILL'])(
@@ -100,7 +100,7 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
       const directory = disk?.path ?? ''
       await using mirror = await startOnFullDisk(directory, { signal })
       for (let restart = 0; restart < 2; restart += 1) {
-        assertRight(await askArchive(mirror), cached)
+        assertArchiveServed(await requestTestArchive(mirror), cached)
         expect((await mirror.request('/readyz')).status).toBe(200)
         await fill(directory)
         await stop(mirror, signal)
@@ -108,7 +108,7 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
         await mirror.start()
       }
       await purge(mirror)
-      const response = await mirror.archive(NEW_PROVIDER, VERSION, PLATFORM)
+      const response = await mirror.archive(NEW_PROVIDER, TEST_VERSION, TEST_PLATFORM)
       expect(sha256(response.body)).toBe(fresh.sha256)
     },
     60_000,
@@ -118,7 +118,7 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
     await using disk = await mountDisk()
     const directory = disk?.path ?? ''
     await using mirror = await startOnFullDisk(directory, { config: { mode: 'sealed' } })
-    assertRight(await askArchive(mirror), cached)
+    assertArchiveServed(await requestTestArchive(mirror), cached)
     const { bavail } = await statfs(directory)
     await purge(mirror)
     expect((await statfs(directory)).bavail).toBeGreaterThan(bavail)
@@ -128,7 +128,7 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
     await using disk = await mountDisk()
     const directory = disk?.path ?? ''
     await using mirror = await startOnFullDisk(directory, { config: { archives: { minFree: '50kB' } } })
-    const response = await mirror.archive(NEW_PROVIDER, VERSION, PLATFORM)
+    const response = await mirror.archive(NEW_PROVIDER, TEST_VERSION, TEST_PLATFORM)
     expect(sha256(response.body)).toBe(fresh.sha256)
     expect(mirror.logText).toContain('evicted to make space')
   })
@@ -137,7 +137,7 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
     await using disk = await mountDisk()
     const directory = disk?.path ?? ''
     await using mirror = await startOnFullDisk(directory, {}, () => rm(join(directory, 'data', 'reserve')))
-    assertRight(await askArchive(mirror), cached)
+    assertArchiveServed(await requestTestArchive(mirror), cached)
     await purge(mirror)
   })
 })

@@ -2,17 +2,17 @@ import { readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import {
-  askArchive,
-  assertListed,
-  assertRight,
-  PLATFORM,
-  PROVIDER,
-  publishArchive,
+  assertArchiveServed,
+  assertDigestListed,
+  publishTestArchive,
+  requestTestArchive,
   sha256,
   startWarmMirror,
-  VERSION,
+  TEST_PLATFORM,
+  TEST_PROVIDER,
+  TEST_VERSION,
 } from '../../../fixtures/cached-archive.ts'
-import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
@@ -24,7 +24,7 @@ let archive: PublishedPackage
 
 beforeAll(async () => {
   origin = await startOrigin()
-  archive = await publishArchive(origin)
+  archive = await publishTestArchive(origin)
 })
 
 afterEach(() => origin.reset())
@@ -33,7 +33,7 @@ afterAll(() => origin[Symbol.asyncDispose]())
 
 function recordFile({ dataDir }: TestMirror, provider: string, name: string): string {
   const directory = join(dataDir, 'records', 'providers', 'registry.example.test', provider)
-  return join(directory, name === 'trust' ? 'trust.json' : `versions/${VERSION}/${name}.json`)
+  return join(directory, name === 'trust' ? 'trust.json' : `versions/${TEST_VERSION}/${name}.json`)
 }
 
 const corruptions: [string, (file: string) => Promise<void>][] = [
@@ -43,22 +43,22 @@ const corruptions: [string, (file: string) => Promise<void>][] = [
   ['structurally invalid', (file) => writeFile(file, '{"format":1,"platforms":[]}')],
   ['deleted', (file) => rm(file)],
 ]
-const records = ['release', 'pin', `archives/${PLATFORM}`, 'trust']
+const records = ['release', 'pin', `archives/${TEST_PLATFORM}`, 'trust']
 
 describe('a damaged record after a restart', () => {
   const online = records.flatMap((record) => corruptions.map(([how, tear]) => ({ record, how, tear })))
   const offline = records.map((record) => ({ record, tear: (file: string) => truncate(file, 0) }))
   const cached = new Map<object, { provider: string; archive: PublishedPackage }>()
-  let mirror: LocalMirror
+  let mirror: InProcessTestMirror
 
   // One restart for all tests, each of which has a provider of its own.
   beforeAll(async () => {
     mirror = await startMirror({ origin, config: { upstream: { retries: 0 } } })
     for (const each of [...online, ...offline]) {
       const provider = origin.unusedProvider()
-      const archive = (await origin.publish({ provider, version: VERSION })).package(PLATFORM)
-      await assertListed(mirror, archive, provider)
-      assertRight(await askArchive(mirror, provider), archive)
+      const archive = (await origin.publish({ provider, version: TEST_VERSION })).package(TEST_PLATFORM)
+      await assertDigestListed(mirror, archive, provider)
+      assertArchiveServed(await requestTestArchive(mirror, provider), archive)
       cached.set(each, { provider, archive })
     }
     await mirror.stop()
@@ -71,9 +71,9 @@ describe('a damaged record after a restart', () => {
 
   test.each(online)('responses stay correct if the $record record is $how', async (each) => {
     const { provider, archive } = cached.get(each) ?? expect.unreachable()
-    expect((await mirror.index(provider)).json()).toEqual({ versions: { [VERSION]: {} } })
-    assertRight(await askArchive(mirror, provider), archive)
-    await assertListed(mirror, archive, provider)
+    expect((await mirror.index(provider)).json()).toEqual({ versions: { [TEST_VERSION]: {} } })
+    assertArchiveServed(await requestTestArchive(mirror, provider), archive)
+    await assertDigestListed(mirror, archive, provider)
     expect(origin.count('archive')).toBe(0)
   })
 
@@ -82,41 +82,44 @@ describe('a damaged record after a restart', () => {
     async (each) => {
       const { provider, archive } = cached.get(each) ?? expect.unreachable()
       await origin.stop()
-      for (const response of [await askArchive(mirror, provider), await mirror.version(provider, VERSION)]) {
+      for (const response of [
+        await requestTestArchive(mirror, provider),
+        await mirror.version(provider, TEST_VERSION),
+      ]) {
         if (response.status === 200) continue
         expect(response.status).toBe(502)
         expect(response.json()).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
       }
       await origin.start()
-      assertRight(await askArchive(mirror, provider), archive)
-      await assertListed(mirror, archive, provider)
+      assertArchiveServed(await requestTestArchive(mirror, provider), archive)
+      await assertDigestListed(mirror, archive, provider)
     },
   )
 })
 
 test('a frozen version keeps its bytes if its release record is lost and the origin republishes it', async () => {
   const provider = 'acme/changing'
-  const first = await origin.publish({ provider, version: VERSION })
-  const digest = first.package(PLATFORM).sha256
+  const first = await origin.publish({ provider, version: TEST_VERSION })
+  const digest = first.package(TEST_PLATFORM).sha256
   await using mirror = await startMirror({ origin })
-  expect((await mirror.archive(provider, VERSION, PLATFORM)).status).toBe(200)
+  expect((await mirror.archive(provider, TEST_VERSION, TEST_PLATFORM)).status).toBe(200)
   await truncate(recordFile(mirror, provider, 'release'), 0)
-  await origin.publish({ provider, version: VERSION })
+  await origin.publish({ provider, version: TEST_VERSION })
   await mirror.restart()
-  const metadata = await mirror.version(provider, VERSION)
+  const metadata = await mirror.version(provider, TEST_VERSION)
   // VERSION.json must match the archive, or no client can install it.
-  if (metadata.status === 200) expect(metadata.json().archives[PLATFORM].hashes[0]).toBe(`zh:${digest}`)
+  if (metadata.status === 200) expect(metadata.json().archives[TEST_PLATFORM].hashes[0]).toBe(`zh:${digest}`)
   else expect(metadata.json()).toMatchObject({ code: 'RELEASE_CHANGED' })
-  expect(sha256((await mirror.archive(provider, VERSION, PLATFORM)).body)).toBe(digest)
+  expect(sha256((await mirror.archive(provider, TEST_VERSION, TEST_PLATFORM)).body)).toBe(digest)
 })
 
 test('the mirror keeps serving when the clock jumps back or forward by years', async () => {
   let now = Date.now()
   await using mirror = await startWarmMirror({ origin, now: () => now }, archive)
   const assertServes = async (): Promise<void> => {
-    expect((await mirror.index(PROVIDER)).json()).toEqual({ versions: { [VERSION]: {} } })
-    await assertListed(mirror, archive)
-    assertRight(await askArchive(mirror), archive)
+    expect((await mirror.index(TEST_PROVIDER)).json()).toEqual({ versions: { [TEST_VERSION]: {} } })
+    await assertDigestListed(mirror, archive)
+    assertArchiveServed(await requestTestArchive(mirror), archive)
     expect((await mirror.request('/readyz')).status).toBe(200)
   }
   for (const jump of [-YEAR_MS, 2 * YEAR_MS, -3 * YEAR_MS, HOUR_MS]) {

@@ -3,17 +3,17 @@ import { mkdir, mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, type TestContext, test } from 'vitest'
-import { findSplit } from '../../../../src/server/store/disk/file-systems.ts'
-import { askArchive, publishArchive } from '../../../fixtures/cached-archive.ts'
-import { GitStage } from '../../../fixtures/git-stage.ts'
+import { findCrossDeviceProblem } from '../../../../src/server/store/disk/file-systems.ts'
+import { publishTestArchive, requestTestArchive } from '../../../fixtures/cached-archive.ts'
+import { GitTestbed } from '../../../fixtures/git-stage.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
 import { prefers } from '../../../prerequisites.ts'
 
-let testbed: GitStage
+let testbed: GitTestbed
 beforeAll(async () => {
-  testbed = await GitStage.open()
-  await publishArchive(testbed.origin)
+  testbed = await GitTestbed.open()
+  await publishTestArchive(testbed.origin)
   await testbed.publish('net')
 })
 afterAll(() => testbed[Symbol.asyncDispose]())
@@ -45,7 +45,7 @@ test.for(['blobs', 'records', 'git', 'quarantine', 'state/records'])(
     const { stdout } = await runCommand(['doctor', '--offline', '--config', join(split.directory, 'config.yaml')])
     expect(stdout).toContain(`warning  folders: ${cause}`)
     if (part === 'git') await expect(testbed.clone(mirror, 'net')).rejects.toThrow()
-    else if (part === 'blobs' || part === 'records') expect((await askArchive(mirror)).status).toBe(500)
+    else if (part === 'blobs' || part === 'records') expect((await requestTestArchive(mirror)).status).toBe(500)
     else return
     await expect.poll(() => mirror.logText).toContain('are on different file systems or mounts (EXDEV)')
   },
@@ -63,8 +63,8 @@ test.for(['state', 'trust', '.'])(
   async (part, context) => {
     await using split = await mountSeparately(part, context)
     await using mirror = await startMirror({ ...testbed.options(), directory: split.directory })
-    expect((await askArchive(mirror)).status).toBe(200)
-    expect(await findSplit(mirror.dataDir)).toBeUndefined()
+    expect((await requestTestArchive(mirror)).status).toBe(200)
+    expect(await findCrossDeviceProblem(mirror.dataDir)).toBeUndefined()
     expect(mirror.logText).not.toContain('EXDEV')
   },
 )

@@ -2,9 +2,9 @@ import { createHash } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { refreshVersion } from '../../../fixtures/admin-client.ts'
+import { refreshProviderVersion } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 
 const VERSION = '1.0.0'
@@ -31,7 +31,7 @@ function startShortTimeoutMirror(): Promise<TestMirror> {
   return startMirror({ origin, config: { upstream: { idleTimeout: '500ms', retries: 3 } } })
 }
 
-function isUnresponsive({ hang, stall }: Behaviour): boolean {
+function isUnresponsive({ hang, stall }: FaultBehavior): boolean {
   return hang !== undefined || stall !== undefined
 }
 
@@ -54,7 +54,7 @@ async function assertNothingUnfinished(mirror: TestMirror): Promise<void> {
 }
 
 /** The faults for consecutive archive requests. After them, the origin responds normally. */
-const transientFaults: [string, Behaviour[]][] = [
+const transientFaults: [string, FaultBehavior[]][] = [
   ['a connection break at 60 % of the Content-Length', [{ torn: 0.6 }]],
   ['a connection break at 60 % of a chunked body', [{ tornChunked: 0.6 }]],
   ['a connection break before the first byte', [{ torn: 0 }]],
@@ -102,7 +102,7 @@ describe('a transient download failure', () => {
   )
 })
 
-const persistentFaults: [string, Behaviour, { status: number; code: string }][] = [
+const persistentFaults: [string, FaultBehavior, { status: number; code: string }][] = [
   ['wrong bytes', { wrongBytes: true }, { status: 502, code: 'CHECKSUM_MISMATCH' }],
   ['a short archive with a clean end', { shortChunked: 0.9 }, { status: 502, code: 'CHECKSUM_MISMATCH' }],
   ['a web page', { body: '<html>log in</html>' }, { status: 502, code: 'CHECKSUM_MISMATCH' }],
@@ -133,7 +133,7 @@ describe('a persistent download failure', () => {
       expect((await mirror.version(provider, VERSION)).status).toBe(200)
 
       fault.clear()
-      await refreshVersion(mirror, `registry.example.test/${provider}`, VERSION)
+      await refreshProviderVersion(mirror, `registry.example.test/${provider}`, VERSION)
       const repaired = await mirror.archive(provider, VERSION, PLATFORM)
       expect(repaired.status).toBe(200)
       expect(sha256(repaired.body)).toBe(digest)

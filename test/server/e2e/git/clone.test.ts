@@ -5,26 +5,26 @@ import { chmod, open, readdir, readFile, truncate, writeFile } from 'node:fs/pro
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { createModuleWorkspace, init, installedModules } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { createModuleWorkspace, expectInitSucceeds, readInstalledModuleDirs } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 import { BASE_ENV } from '../../../programs.ts'
 
-const ready = gitHttpBackend() !== undefined
+const ready = findGitHttpBackend() !== undefined
 const LOGIN = 'x-access-token:planted'
 
 let opened: AsyncDisposableStack
 let origin: TestOrigin
-let net: GitRepository
-let clients: SourceFolder
+let net: TestGitRepository
+let clients: TempSourceDirectory
 let clock: TestClock
 let mirror: TestMirror
 let first: string
@@ -34,8 +34,8 @@ beforeAll(async () => {
   if (!ready) return
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
-  net = opened.use(await GitRepository.create())
-  clients = opened.use(await SourceFolder.create())
+  net = opened.use(await TestGitRepository.create())
+  clients = opened.use(await TempSourceDirectory.create())
   first = await net.commit({ 'main.tf': '# one\n', 'modules/a/main.tf': '# a\n' }, { tag: 'v1.0.0' })
   // The mirror alone knows the login.
   origin.serveGit('acme/net', { path: net.path, login: LOGIN })
@@ -55,8 +55,8 @@ beforeEach(() => {
 function settings(config: Record<string, unknown> = {}): Record<string, unknown> {
   return {
     upstream: { retries: 0 },
-    git: { [HOST]: { include: ['git/acme/*'], address: origin.address } },
-    hosts: { [HOST]: { token: 'planted', caFile: './origin-ca.pem' } },
+    git: { [REGISTRY_HOST]: { include: ['git/acme/*'], address: origin.address } },
+    hosts: { [REGISTRY_HOST]: { token: 'planted', caFile: './origin-ca.pem' } },
     ...config,
   }
 }
@@ -68,16 +68,20 @@ function start(config?: Record<string, unknown>): Promise<TestMirror> {
 /** Lists a mirror's cached repositories and temporary files. */
 async function listStoredFiles({ dataDir }: TestMirror): Promise<{ copies: string[]; unfinished: string[] }> {
   const list = (name: string): Promise<string[]> => readdir(join(dataDir, name)).catch(() => [])
-  return { copies: await list(`git/${HOST}/git/acme`), unfinished: await list('tmp') }
+  return { copies: await list(`git/${REGISTRY_HOST}/git/acme`), unfinished: await list('tmp') }
 }
 
 /** Clones into a new directory, and returns the text of its `main.tf`. */
 async function clone(repository: string, { args = [], of = mirror }: { args?: string[]; of?: TestMirror } = {}) {
   count += 1
   const directory = join(clients.path, `clone${count}`)
-  await promisify(execFile)('git', ['clone', '--quiet', ...args, `https://${HOST}/git/${repository}.git`, directory], {
-    env: { ...BASE_ENV, ...(await gitClientEnv(of, clients.path)) },
-  })
+  await promisify(execFile)(
+    'git',
+    ['clone', '--quiet', ...args, `https://${REGISTRY_HOST}/git/${repository}.git`, directory],
+    {
+      env: { ...BASE_ENV, ...(await gitClientEnv(of, clients.path)) },
+    },
+  )
   return await readFile(join(directory, 'main.tf'), 'utf8')
 }
 
@@ -102,15 +106,15 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('a moved release tag is served only after an operator accepts it', async () => {
-    await using moved = await GitRepository.create()
+    await using moved = await TestGitRepository.create()
     const before = await moved.commit({ 'main.tf': '# before\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/moved', { path: moved.path })
     await clone('acme/moved')
     const after = await moved.commit({ 'main.tf': '# after\n' })
     moved.git('tag', '--force', 'v1.0.0')
-    const address = `git::https://${HOST}/git/acme/moved`
+    const address = `git::https://${REGISTRY_HOST}/git/acme/moved`
     const refresh = (accept: boolean) =>
-      askAdmin(mirror, '/refresh', { method: 'POST', body: { address, version: 'v1.0.0', accept } })
+      requestAdmin(mirror, '/refresh', { method: 'POST', body: { address, version: 'v1.0.0', accept } })
     const rejected = await refresh(false)
     expect([rejected.status, rejected.json.code, rejected.json.outcome]).toEqual([409, 'ACCEPT_REQUIRED', 'changed'])
     expect(rejected.json.error).toContain(`${before} is cached, ${after} is offered`)
@@ -134,7 +138,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('the mirror follows a repository rename only if the new name is included', async () => {
-    const to = (name: string): string => `https://${HOST}/git/${name}.git/info/refs?service=git-upload-pack`
+    const to = (name: string): string => `https://${REGISTRY_HOST}/git/${name}.git/info/refs?service=git-upload-pack`
     using _renamed = origin.fault({ kind: 'git', repository: 'acme/old' }, { redirect: to('acme/net') })
     expect(await clone('acme/old')).toMatch(/^# /)
     using _away = origin.fault({ kind: 'git', repository: 'acme/gone' }, { redirect: to('other/net') })
@@ -142,7 +146,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('the mirror rejects git pushes and requests for raw repository files', async () => {
-    const path = `/git/${HOST}/git/acme/net.git`
+    const path = `/git/${REGISTRY_HOST}/git/acme/net.git`
     expect((await mirror.request(`${path}/info/refs?service=git-receive-pack`)).status).toBe(405)
     expect((await mirror.request(`${path}/info/refs`)).status).toBe(405)
     expect((await mirror.request(`${path}/git-receive-pack`, { method: 'POST' })).status).toBe(405)
@@ -152,8 +156,8 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   test('Terraform installs a module whose source is a git URL', async (context) => {
     if (terraformAvailable() === undefined) return context.skip()
     const calls = {
-      net: { source: `git::https://${HOST}/git/acme/net.git//modules/a?ref=v1.0.0` },
-      ssh: { source: `git::ssh://git@${HOST}/git/acme/net.git?ref=${first}` },
+      net: { source: `git::https://${REGISTRY_HOST}/git/acme/net.git//modules/a?ref=v1.0.0` },
+      ssh: { source: `git::ssh://git@${REGISTRY_HOST}/git/acme/net.git?ref=${first}` },
     }
     await using workspace = await createModuleWorkspace(
       mirror,
@@ -161,8 +165,8 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
       undefined,
       await gitClientEnv(mirror, clients.path),
     )
-    await init(workspace, mirror)
-    const directories = await installedModules(workspace)
+    await expectInitSucceeds(workspace, mirror)
+    const directories = await readInstalledModuleDirs(workspace)
     expect(await readFile(join(directories.net ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
     expect(await readFile(join(directories.ssh ?? '', 'main.tf'), 'utf8')).toBe('# one\n')
   })
@@ -180,7 +184,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
     await expect.poll(() => listStoredFiles(killed)).toEqual({ copies: [], unfinished: [] })
     expect(await clone('acme/net', { of: killed })).toMatch(/^# /)
     // The files that a killed git leaves in an existing repository.
-    const copy = join(killed.dataDir, 'git', HOST, 'git/acme/net.git')
+    const copy = join(killed.dataDir, 'git', REGISTRY_HOST, 'git/acme/net.git')
     const leftovers = ['packed-refs.lock', 'packed-refs.new', `objects/pack/pack-${'1'.repeat(40)}.keep`]
     for (const file of leftovers) await writeFile(join(copy, file), '')
     await killed.kill()
@@ -191,13 +195,13 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('a failed fetch leaves no temporary or lock files in a cached repository', async () => {
-    await using busy = await GitRepository.create()
+    await using busy = await TestGitRepository.create()
     await busy.commit({ 'main.tf': '# one\n' })
     origin.serveGit('acme/busy', { path: busy.path })
     await clone('acme/busy')
     const files = Array.from({ length: 150 }, (_, index) => [`${index}.txt`, randomBytes(2_000).toString('hex')])
     await busy.commit({ 'main.tf': '# two\n', ...Object.fromEntries(files) })
-    const copy = join(mirror.dataDir, 'git', HOST, 'git/acme/busy.git')
+    const copy = join(mirror.dataDir, 'git', REGISTRY_HOST, 'git/acme/busy.git')
     // A leftover of a killed git.
     await writeFile(join(copy, 'objects/pack/tmp_pack_killed'), '')
     clock.advance(11_000)
@@ -213,11 +217,11 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('a damaged cached repository is repaired by the second clone attempt at the latest', async () => {
-    await using damaged = await GitRepository.create()
+    await using damaged = await TestGitRepository.create()
     await damaged.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
     origin.serveGit('acme/damaged', { path: damaged.path })
     await clone('acme/damaged')
-    const packs = join(mirror.dataDir, 'git', HOST, 'git/acme/damaged.git/objects/pack')
+    const packs = join(mirror.dataDir, 'git', REGISTRY_HOST, 'git/acme/damaged.git/objects/pack')
     const findPack = async (): Promise<string> =>
       join(packs, (await readdir(packs)).find((name) => name.endsWith('.pack')) ?? '')
     const shallow = { args: ['--depth=1'] }
@@ -240,12 +244,12 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('a damaged pack that only clients would notice is repaired soon after a restart', async () => {
     await using restarted = await spawnMirror({ origin, config: settings() })
-    await using rotten = await GitRepository.create()
+    await using rotten = await TestGitRepository.create()
     await rotten.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
     origin.serveGit('acme/rotten', { path: rotten.path })
     await clone('acme/rotten', { of: restarted })
     await restarted.kill()
-    const packs = join(restarted.dataDir, 'git', HOST, 'git/acme/rotten.git/objects/pack')
+    const packs = join(restarted.dataDir, 'git', REGISTRY_HOST, 'git/acme/rotten.git/objects/pack')
     const pack = join(packs, (await readdir(packs)).find((name) => name.endsWith('.pack')) ?? '')
     await chmod(pack, 0o644)
     {
@@ -260,11 +264,11 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('a repository that is too large or has dangerous files is rejected and leaves no files', async () => {
     await using strict = await start({ archives: { maxArchiveSize: '20kB' } })
-    await using large = await GitRepository.create()
+    await using large = await TestGitRepository.create()
     await large.commit({ 'main.tf': randomBytes(100_000).toString('hex') })
     origin.serveGit('acme/large', { path: large.path })
     await expect(clone('acme/large', { of: strict })).rejects.toThrow(/more than the limit of 20000 bytes/)
-    await using evil = await GitRepository.create()
+    await using evil = await TestGitRepository.create()
     await evil.commit({ 'main.tf': '# evil\n' })
     await evil.directory.write({ entries: `100644 blob ${evil.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
     const tree = evil.directory.run('sh', '-c', 'git mktree < entries').toString().trim()
@@ -279,7 +283,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
     // A running clone counts with its temporary files, if it lasts long enough to be measured. So the last two must fit
     // with plenty of room. On the disk, each takes a fifth more than this.
     for (const [name, bytes] of Object.entries({ one: 4_000_000, two: 1_000, three: 1_000_000 })) {
-      await using repository = await GitRepository.create()
+      await using repository = await TestGitRepository.create()
       await repository.commit({ 'main.tf': `# ${name}\n`, large: randomBytes(bytes).toString('latin1') })
       origin.serveGit(`acme/${name}`, { path: repository.path })
       expect(await clone(`acme/${name}`, { of: small })).toBe(`# ${name}\n`)
@@ -289,7 +293,11 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('the git routes are disabled unless a git host is configured', async () => {
     await using plain = await start({ git: {} })
-    expect((await plain.request(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)).status).toBe(404)
-    expect((await plain.request(`/git/${HOST}/git/acme/net.git/git-upload-pack`, { method: 'POST' })).status).toBe(405)
+    expect(
+      (await plain.request(`/git/${REGISTRY_HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)).status,
+    ).toBe(404)
+    expect(
+      (await plain.request(`/git/${REGISTRY_HOST}/git/acme/net.git/git-upload-pack`, { method: 'POST' })).status,
+    ).toBe(405)
   })
 })

@@ -2,18 +2,24 @@ import { execFileSync } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { sha256 } from '../../../../src/server/store/digest.ts'
-import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
-import { damage, GitStage, itemOf, moveRelease, operate } from '../../../fixtures/git-stage.ts'
+import { sha256Hex } from '../../../../src/server/store/digest.ts'
+import { packExportArchive } from '../../../../src/server/store/disk/directory-archive.ts'
+import {
+  corruptGitPack,
+  GitTestbed,
+  getGitItemName,
+  moveReleaseTag,
+  runAdminCommand,
+} from '../../../fixtures/git-stage.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 
-const ready = gitHttpBackend() !== undefined
-let testbed: GitStage
+const ready = findGitHttpBackend() !== undefined
+let testbed: GitTestbed
 let mirror: TestMirror
 
 beforeAll(async () => {
-  testbed = await GitStage.open()
+  testbed = await GitTestbed.open()
   mirror = await testbed.start()
 })
 afterAll(async () => {
@@ -23,7 +29,7 @@ afterAll(async () => {
 
 /** The output of a command that must succeed. */
 async function run(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await operate(mirror, ...args)
+  const { code, stdout, stderr } = await runAdminCommand(mirror, ...args)
   expect(code, stdout + stderr).toBe(0)
   return stdout
 }
@@ -37,32 +43,34 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
       JSON.parse(await run('list', '--repositories', 'acme/NET', '--json', ...args))
     await expect
       .poll(() => list('--limit=1'))
-      .toMatchObject({ items: [{ item: itemOf('net'), hits: 2, releaseTags: 1 }] })
+      .toMatchObject({ items: [{ item: getGitItemName('net'), hits: 2, releaseTags: 1 }] })
     const { next, items } = await list('--limit=1')
     const rest = await list('--cursor', next)
-    expect(rest).toMatchObject({ items: [{ item: itemOf('network') }], next: null })
-    expect(await run('show', `${itemOf('net')}.git`)).toContain(`(${items[0].size} bytes)`)
+    expect(rest).toMatchObject({ items: [{ item: getGitItemName('network') }], next: null })
+    expect(await run('show', `${getGitItemName('net')}.git`)).toContain(`(${items[0].size} bytes)`)
     expect(JSON.parse(await run('stats', '--json')).repositories).toEqual({
       count: 2,
       bytes: items[0].size + rest.items[0].size,
     })
-    expect(await run('export', testbed.newPath(), itemOf('net'))).toContain('exported 1 item,')
-    expect((await operate(mirror, 'show', itemOf('none'))).code).toBe(1)
+    expect(await run('export', testbed.newPath(), getGitItemName('net'))).toContain('exported 1 item,')
+    expect((await runAdminCommand(mirror, 'show', getGitItemName('none'))).code).toBe(1)
   })
 
   test('refresh, show and explain report both the cached and the new commit of a moved tag', async () => {
     const repository = await testbed.publish('moved')
-    const item = itemOf('moved')
+    const item = getGitItemName('moved')
     expect(await run('explain', item)).toContain(`${item} is not cached`)
     await testbed.clone(mirror, 'moved')
-    const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveRelease(repository)]
+    const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveReleaseTag(repository)]
     const both = `${first} is cached, ${second} is offered`
-    expect(await operate(mirror, 'refresh', item, 'v1.0.0')).toMatchObject({
+    expect(await runAdminCommand(mirror, 'refresh', item, 'v1.0.0')).toMatchObject({
       code: 1,
       stderr: expect.stringContaining(both),
     })
     expect(await run('show', item)).toContain(both)
-    expect((await operate(mirror, 'show', item.replace('git::', ''))).stderr).toContain('a git repository is git::')
+    expect((await runAdminCommand(mirror, 'show', item.replace('git::', ''))).stderr).toContain(
+      'a git repository is git::',
+    )
     testbed.origin.reset()
     expect(await run('explain', `${item}.git?ref=v1.0.0`)).toContain(`to ${second}. Clients still get ${first}`)
     expect(await run('explain', item, 'main')).toContain(`Clients get commit ${second}`)
@@ -73,17 +81,17 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
 
   test('purge removes a repository unless it is pinned, and its tags stay frozen without --forget', async () => {
     const repository = await testbed.publish('purged')
-    const item = itemOf('purged')
+    const item = getGitItemName('purged')
     await testbed.clone(mirror, 'purged')
-    await moveRelease(repository)
+    await moveReleaseTag(repository)
     expect(await run('pin', 'set', 'kept', item)).toContain('1 cached')
     expect(await run('export', testbed.newPath(), '--pins=kept')).toContain('exported 1 item,')
-    expect(await operate(mirror, 'purge', item, '--yes')).toMatchObject({
+    expect(await runAdminCommand(mirror, 'purge', item, '--yes')).toMatchObject({
       code: 1,
       stdout: expect.stringContaining('1 kept'),
     })
     await run('pin', 'delete', 'kept')
-    expect((await operate(mirror, 'purge', item, 'v1.0.0', '--yes')).code).toBe(2)
+    expect((await runAdminCommand(mirror, 'purge', item, 'v1.0.0', '--yes')).code).toBe(2)
     expect(await run('purge', item, '--yes')).toContain(`removed  ${item}`)
     expect(await run('list', '--repositories')).not.toContain(item)
     expect(await testbed.clone(mirror, 'purged', 'v1.0.0')).toBe('# one')
@@ -96,8 +104,8 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
     await testbed.clone(mirror, 'damaged')
     // Ends the check that follows a clone.
     await mirror.restart()
-    await damage(mirror, 'damaged')
-    const found = await operate(mirror, 'verify', itemOf('damaged'), '--no-repair')
+    await corruptGitPack(mirror, 'damaged')
+    const found = await runAdminCommand(mirror, 'verify', getGitItemName('damaged'), '--no-repair')
     expect(found).toMatchObject({ code: 1, stdout: expect.stringContaining('its files were damaged') })
     await run('verify')
     await run('verify', 'git::', '--no-repair')
@@ -107,27 +115,27 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
 
 test.skipIf(!ready)('warm says that a repository is outside `include`', async () => {
   await using limited = await testbed.start()
-  const { stdout, stderr } = await operate(limited, 'warm', itemOf('net').replace('/acme/', '/other/'))
+  const { stdout, stderr } = await runAdminCommand(limited, 'warm', getGitItemName('net').replace('/acme/', '/other/'))
   expect(stdout + stderr).toContain('no `include` in the `git`')
 })
 
 test.skipIf(!ready)('warm pins a repository that is cached in another letter case', async () => {
   await testbed.publish('spelled')
-  await run('warm', itemOf('spelled'))
-  await run('warm', itemOf('Spelled'), '--pin', 'spelled')
+  await run('warm', getGitItemName('spelled'))
+  await run('warm', getGitItemName('Spelled'), '--pin', 'spelled')
   expect(await run('export', testbed.newPath(), '--pins=spelled')).toContain('exported 1 item,')
 })
 
 describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
   async function exportRepository(name: string): Promise<string> {
     const file = testbed.newPath()
-    await run('warm', itemOf(name))
-    await run('export', file, itemOf(name))
+    await run('warm', getGitItemName(name))
+    await run('export', file, getGitItemName(name))
     return file
   }
 
   async function importFile(sealed: TestMirror, file: string): Promise<string> {
-    const [{ outcome, code }] = JSON.parse((await operate(sealed, 'import', file, '--json')).stdout).items
+    const [{ outcome, code }] = JSON.parse((await runAdminCommand(sealed, 'import', file, '--json')).stdout).items
     return code ?? outcome
   }
 
@@ -139,17 +147,17 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     execFileSync('find', [sealed.dataDir, '-type', 'd', '-empty', '-delete'])
     await sealed.start()
     expect(await testbed.clone(sealed, 'restored')).toBe('# one')
-    expect(await operate(sealed, 'verify')).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(sealed, 'verify')).toMatchObject({ code: 0 })
   })
 
   /** An export with any bytes in place of a bundle. */
-  async function forgeExport(address: string, bytes: Buffer, digest = sha256(bytes)): Promise<string> {
+  async function forgeExport(address: string, bytes: Buffer, digest = sha256Hex(bytes)): Promise<string> {
     async function* entries() {
       yield { kind: 'record', key: ['git-bundles', 'any'], document: { format: 1, address, digest } } as const
       yield { kind: 'blob', digest, size: bytes.length, bytes: [bytes] } as const
     }
     const file = testbed.newPath()
-    await writeFile(file, packDirectory(entries()))
+    await writeFile(file, packExportArchive(entries()))
     return file
   }
 
@@ -161,21 +169,23 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     expect(await importFile(sealed, old)).toBe('done')
     await repository.commit({ 'main.tf': '# two' }, { tag: 'v2.0.0' })
     const since = new Date().toISOString()
-    expect((await operate(mirror, 'export', testbed.newPath(), '--since', since)).code).toBe(1)
+    expect((await runAdminCommand(mirror, 'export', testbed.newPath(), '--since', since)).code).toBe(1)
     const recent = await exportRepository('carried')
     expect(await run('export', testbed.newPath(), '--since', since)).toContain('exported 1 item,')
     expect([await importFile(sealed, recent), await importFile(sealed, old)]).toEqual(['done', 'held'])
-    expect((await operate(sealed, 'import', old)).stdout).toContain('trunk did not move')
+    expect((await runAdminCommand(sealed, 'import', old)).stdout).toContain('trunk did not move')
     expect(await testbed.clone(sealed, 'carried')).toBe('# two')
 
-    await damage(sealed, 'carried')
-    expect((await operate(sealed, 'verify')).stdout).toContain('import it again')
+    await corruptGitPack(sealed, 'carried')
+    expect((await runAdminCommand(sealed, 'verify')).stdout).toContain('import it again')
     expect(await importFile(sealed, recent)).toBe('done')
 
-    await moveRelease(repository)
-    await run('refresh', itemOf('carried'), 'v1.0.0', '--accept')
+    await moveReleaseTag(repository)
+    await run('refresh', getGitItemName('carried'), 'v1.0.0', '--accept')
     expect(await importFile(sealed, await exportRepository('carried'))).toBe('RELEASE_CHANGED')
-    expect((await operate(sealed, 'explain', itemOf('carried'), 'v1.0.0')).stdout).toMatch(/moved this tag.*import/)
+    expect((await runAdminCommand(sealed, 'explain', getGitItemName('carried'), 'v1.0.0')).stdout).toMatch(
+      /moved this tag.*import/,
+    )
     expect(await testbed.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
     expect(await testbed.clone(sealed, 'carried')).toBe('# moved')
   })
@@ -216,13 +226,13 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     const repository = await testbed.publish('squashed')
     repository.git('checkout', '--quiet', '-b', 'feature')
     await repository.commit({ 'main.tf': '# feature' })
-    const source = `${itemOf('squashed')}?ref=${repository.git('rev-parse', 'HEAD')}`
+    const source = `${getGitItemName('squashed')}?ref=${repository.git('rev-parse', 'HEAD')}`
     repository.git('checkout', '--quiet', 'main')
     await run('warm', '--module', source)
     repository.git('branch', '-D', 'feature')
     await run('warm', '--module', source)
     await importFile(sealed, await exportRepository('squashed'))
-    expect(await operate(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
   })
 
   test('importing an older export does not bring back a replaced default branch, tag or branch', async () => {
@@ -236,7 +246,7 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     repository.git('branch', '--move', 'trunk')
     await repository.commit({ 'main.tf': '# two' }, { tag: 'v1' })
     for (const branch of ['stable', 'fix/a']) repository.git('branch', branch)
-    await operate(sealed, 'import', old, await exportRepository('rebranded'), old)
+    await runAdminCommand(sealed, 'import', old, await exportRepository('rebranded'), old)
     expect(await testbed.clone(sealed, 'rebranded')).toBe('# two')
     for (const ref of ['stable', 'v1', 'fix/a']) expect(await testbed.clone(sealed, 'rebranded', ref)).toBe('# two')
   })
@@ -244,19 +254,19 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
   test('export --since includes a repository whose only change is its default branch', async () => {
     const repository = await testbed.publish('switched')
     repository.git('branch', 'next')
-    await run('warm', '--module', itemOf('switched'))
+    await run('warm', '--module', getGitItemName('switched'))
     const since = new Date().toISOString()
     repository.git('checkout', '--quiet', 'next')
-    await run('warm', '--module', itemOf('switched'))
+    await run('warm', '--module', getGitItemName('switched'))
     expect(await run('export', testbed.newPath(), '--since', since)).toContain('exported 1 item,')
   })
 
   test('while the git host is down, warm --strict fails for a branch, but not for a release tag', async () => {
     await testbed.publish('unchecked')
-    await run('warm', '--module', itemOf('unchecked'))
+    await run('warm', '--module', getGitItemName('unchecked'))
     using _down = testbed.origin.fault({ kind: 'git' }, { status: 403 })
-    await run('warm', '--strict', '--module', `${itemOf('unchecked')}?ref=v1.0.0`)
-    expect(await operate(mirror, 'warm', '--strict', '--module', itemOf('unchecked'))).toMatchObject({
+    await run('warm', '--strict', '--module', `${getGitItemName('unchecked')}?ref=v1.0.0`)
+    expect(await runAdminCommand(mirror, 'warm', '--strict', '--module', getGitItemName('unchecked'))).toMatchObject({
       code: 1,
       stdout: expect.stringContaining('may be outdated'),
     })
@@ -274,10 +284,12 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     await repository.directory.write({ entries: `100644 blob ${repository.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
     const tree = String(repository.directory.run('sh', '-c', 'git mktree < entries')).trim()
     repository.git('branch', 'evil', repository.git('commit-tree', '-m', 'evil', tree))
-    const item = itemOf('forged')
+    const item = getGitItemName('forged')
     const evil = await forgeExport(item, await bundle())
-    expect((await operate(sealed, 'import', evil)).stdout).toContain('hasDotgit')
-    expect(await importFile(sealed, await forgeExport(item, good.subarray(1), sha256(good)))).toBe('CHECKSUM_MISMATCH')
+    expect((await runAdminCommand(sealed, 'import', evil)).stdout).toContain('hasDotgit')
+    expect(await importFile(sealed, await forgeExport(item, good.subarray(1), sha256Hex(good)))).toBe(
+      'CHECKSUM_MISMATCH',
+    )
     expect(await importFile(sealed, await forgeExport(item, good.subarray(0, -30)))).toBe('MODULE_INVALID')
     expect(await importFile(sealed, await forgeExport(item, Buffer.from(`gitdir: ${repository.path}/.git\n`)))).toBe(
       'MODULE_INVALID',

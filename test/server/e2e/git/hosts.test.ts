@@ -1,25 +1,25 @@
 import { userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { commitOnNoBranch, GitForge } from '../../../fixtures/git-forge.ts'
-import { moveRelease, operate } from '../../../fixtures/git-stage.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { commitOnNoBranch, FakeGitForge } from '../../../fixtures/git-forge.ts'
+import { moveReleaseTag, runAdminCommand } from '../../../fixtures/git-stage.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
-import { SshHost, sshServer } from '../../../fixtures/origin/ssh-host.ts'
-import { tokenEntry, tokenOf } from '../../access/two-teams.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { findSshd, TestSshServer } from '../../../fixtures/origin/ssh-host.ts'
+import { createTokenConfig, getTestToken } from '../../access/two-teams.ts'
 
 const HOST = 'git.example.test'
 const URL = `https://${HOST}/acme/net.git`
 const ITEM = `git::https://${HOST}/acme/net`
 
 async function listItems(mirror: TestMirror): Promise<string[]> {
-  return (await askAdmin(mirror, '/repositories')).json.items.map(({ item }: { item: string }) => item)
+  return (await requestAdmin(mirror, '/repositories')).json.items.map(({ item }: { item: string }) => item)
 }
 
 async function run(mirror: TestMirror, ...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await operate(mirror, ...args)
+  const { code, stdout, stderr } = await runAdminCommand(mirror, ...args)
   expect(code, stdout + stderr).toBe(0)
   return stdout
 }
@@ -67,9 +67,9 @@ const HOSTS = [
   },
 ]
 
-describe.runIf(gitHttpBackend())('git hosts', () => {
+describe.runIf(findGitHttpBackend())('git hosts', () => {
   test.each(HOSTS)('$product: all clone URLs lead to one copy, which survives a restart', async (each) => {
-    await using forge = await GitForge.start(each.host ?? HOST)
+    await using forge = await FakeGitForge.start(each.host ?? HOST)
     await forge.publish([each.path])
     await using mirror = await startMirror(forge.options(each.settings))
     for (const url of each.urls) expect(await forge.checkOut(mirror, url), url).toBe('# one')
@@ -80,7 +80,7 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
   })
 
   test('warm follows aliases, and reports the sources that git would not send to the mirror', async () => {
-    await using forge = await GitForge.start(HOST)
+    await using forge = await FakeGitForge.start(HOST)
     await forge.publish(['scm/acme/net.git'])
     const aliases = [{ prefix: `https://alice@${HOST}/` }]
     await using mirror = await startMirror(forge.options({ include: ['scm/**'], aliases }))
@@ -91,7 +91,7 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
       `ssh://git@${HOST}:2222/scm/acme/net.git`,
     ]
     const modules = urls.map((url, index) => `module "m${index}" { source = "git::${url}?ref=v1.0.0" }\n`)
-    await using root = await SourceFolder.create({ 'main.tf': modules.join('') })
+    await using root = await TempSourceDirectory.create({ 'main.tf': modules.join('') })
     const report = await run(mirror, 'warm', root.path)
     expect(Array.from(report.matchAll(/main\.tf:(\d): .* bypasses the mirror/g), ([, line]) => line)).toEqual([
       '3',
@@ -102,9 +102,9 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
     expect(await listItems(mirror)).toEqual([`git::https://${HOST}/scm/acme/net`])
   })
 
-  test.runIf(sshServer())('a repository on an ssh-only git server is served over https', async () => {
-    await using forge = await GitForge.start(HOST)
-    await using ssh = await SshHost.start()
+  test.runIf(findSshd())('a repository on an ssh-only git server is served over https', async () => {
+    await using forge = await FakeGitForge.start(HOST)
+    await using ssh = await TestSshServer.start()
     const { path } = await forge.publish([])
     const url = `ssh://${userInfo().username}@127.0.0.1:${ssh.port}${dirname(path)}/`
     const hosts = { [`127.0.0.1:${ssh.port}`]: { sshKeyFile: ssh.keyFile, knownHostsFile: ssh.knownHostsFile } }
@@ -119,7 +119,7 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
   ])(
     '%s gets the token %s in the format that it requires, and later requests use only that format',
     async (host, token, login) => {
-      await using forge = await GitForge.start(host)
+      await using forge = await FakeGitForge.start(host)
       await forge.publish(['acme/net.git'])
       forge.requiredLogin = login
       await using mirror = await startMirror(forge.options({}, { token }))
@@ -132,11 +132,11 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
   )
 })
 
-describe.runIf(gitHttpBackend())('commits on no branch', () => {
+describe.runIf(findGitHttpBackend())('commits on no branch', () => {
   test.each(['refs/pull/7/merge', 'refs/merge-requests/7/head', 'refs/changes/07/107/1'])(
     'the ref %s can be fetched by name and by commit ID, and tracks changes at the origin',
     async (ref) => {
-      await using forge = await GitForge.start(HOST)
+      await using forge = await FakeGitForge.start(HOST)
       const repository = await forge.publish(['acme/net.git'])
       await using mirror = await startMirror(forge.options())
       expect(await forge.checkOut(mirror, URL, { ref: await commitOnNoBranch(repository, '# first', ref) })).toBe(
@@ -150,7 +150,7 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
   )
 
   test('unlisted github.com commits, which may be from a fork, are fetched only with commitsById: any', async () => {
-    await using forge = await GitForge.start('github.com')
+    await using forge = await FakeGitForge.start('github.com')
     const repository = await forge.publish(['acme/net.git'])
     const pull = await commitOnNoBranch(repository, '# pull', 'refs/pull/7/head')
     const fork = await commitOnNoBranch(repository, '# fork')
@@ -163,7 +163,7 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
   })
 
   test('concurrent fetches of different commits all succeed', async () => {
-    await using forge = await GitForge.start(HOST)
+    await using forge = await FakeGitForge.start(HOST)
     const repository = await forge.publish(['acme/net.git'])
     const texts = ['# a', '# b', '# c', '# d']
     const commits: string[] = []
@@ -173,7 +173,7 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
   })
 
   test('warm fetches a commit that is on no branch, and an export carries it to a sealed mirror', async () => {
-    await using forge = await GitForge.start(HOST)
+    await using forge = await FakeGitForge.start(HOST)
     const ref = await commitOnNoBranch(await forge.publish(['acme/net.git']), '# loose')
     await using online = await startMirror(forge.options())
     await using sealed = await startMirror(forge.options({}, { mode: 'sealed' }))
@@ -188,15 +188,15 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
   })
 })
 
-describe.runIf(gitHttpBackend())('repository names that differ in case', () => {
+describe.runIf(findGitHttpBackend())('repository names that differ in case', () => {
   test('case variants of a repository name share one copy, its pins, and its frozen tags after a purge', async () => {
-    await using forge = await GitForge.start(HOST)
+    await using forge = await FakeGitForge.start(HOST)
     const repository = await forge.publish(['Acme/Net.git', 'acme/net.git'])
     await using mirror = await startMirror(forge.options({ include: ['acme/*'] }))
     await forge.checkOut(mirror, `https://${HOST}/Acme/Net.git`)
-    await moveRelease(repository)
+    await moveReleaseTag(repository)
     await run(mirror, 'pin', 'set', 'prod', ITEM)
-    expect((await operate(mirror, 'purge', ITEM, '--yes')).stdout).toContain('pinned')
+    expect((await runAdminCommand(mirror, 'purge', ITEM, '--yes')).stdout).toContain('pinned')
     await run(mirror, 'pin', 'set', 'prod', `${ITEM}work`)
     await run(mirror, 'purge', ITEM, '--yes')
     await mirror.restart()
@@ -207,7 +207,7 @@ describe.runIf(gitHttpBackend())('repository names that differ in case', () => {
   })
 
   test('case variants are separate repositories on a case-sensitive host, and stay so once both are cached', async () => {
-    await using forge = await GitForge.start(HOST)
+    await using forge = await FakeGitForge.start(HOST)
     await forge.publish(['acme/net.git'], '# lower')
     await forge.publish(['acme/NET.git'], '# upper')
     await using mirror = await startMirror(forge.options())
@@ -219,13 +219,16 @@ describe.runIf(gitHttpBackend())('repository names that differ in case', () => {
   })
 })
 
-test.runIf(gitHttpBackend())('a renamed repository is served only to callers who may use both names', async () => {
-  await using forge = await GitForge.start(HOST)
+test.runIf(findGitHttpBackend())('a renamed repository is served only to callers who may use both names', async () => {
+  await using forge = await FakeGitForge.start(HOST)
   await forge.publish(['acme/net.git', 'red/net.git'])
-  const tokens = { red: tokenEntry('red', { policy: 'red' }), blue: tokenEntry('blue', { policy: 'blue' }) }
+  const tokens = {
+    red: createTokenConfig('red', { policy: 'red' }),
+    blue: createTokenConfig('blue', { policy: 'blue' }),
+  }
   const policies = { red: { git: {} }, blue: { git: { exclude: [`${HOST}/red/*`] } } }
   await using mirror = await startMirror(forge.options({}, { auth: { tokens }, policies }))
-  const checkOut = (team: string) => forge.checkOut(mirror, URL, { token: tokenOf(team) })
+  const checkOut = (team: string) => forge.checkOut(mirror, URL, { token: getTestToken(team) })
   expect(await checkOut('blue')).toBe('# one')
   forge.redirects.set('acme/net.git', 'red/net.git')
   const denial = await checkOut('blue')

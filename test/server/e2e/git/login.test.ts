@@ -1,19 +1,19 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { fetchModule } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { fetchModuleFiles } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { startProxy, type TestProxy } from '../../../fixtures/proxy-fixture.ts'
+import { startForwardProxy, type TestForwardProxy } from '../../../fixtures/proxy-fixture.ts'
 
 const FORGE = 'cdn.example.test'
 const OTHER = 'other.example.test'
 const FILES = { 'main.tf': '# net\n' }
-const ready = gitHttpBackend() !== undefined
+const ready = findGitHttpBackend() !== undefined
 
 let opened: AsyncDisposableStack
 let origin: TestOrigin
-let proxy: TestProxy
+let proxy: TestForwardProxy
 let mirror: TestMirror
 let count = 0
 
@@ -22,8 +22,8 @@ beforeAll(async () => {
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
   // Routes every host to the test origin.
-  proxy = opened.use(await startProxy(origin.port))
-  const net = opened.use(await GitRepository.create())
+  proxy = opened.use(await startForwardProxy(origin.port))
+  const net = opened.use(await TestGitRepository.create())
   await net.commit(FILES, { tag: 'v1.0.0' })
   origin.serveGit('acme/net', { path: net.path })
   mirror = opened.use(
@@ -48,7 +48,7 @@ async function fetchNet(): Promise<Record<string, string>> {
   count += 1
   const module = `acme/net${count}/aws`
   origin.publishModule({ module, version: '1.0.0', location: `git::https://${FORGE}/git/acme/net.git?ref=v1.0.0` })
-  return await fetchModule(mirror, module, '1.0.0')
+  return await fetchModuleFiles(mirror, module, '1.0.0')
 }
 
 /** The `Authorization` headers that a host got from git. */

@@ -3,25 +3,25 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import {
-  newestMatchingModule,
+  newestMatchingModuleVersion,
   parseModuleVersionConstraint,
 } from '../../../../src/terraform/protocol/versions/version-constraint.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import {
-  askModuleVersions,
   createModuleWorkspace,
-  fetchModule,
-  installedModules,
-  type ModuleCall,
+  fetchModuleFiles,
+  readInstalledModuleDirs,
+  requestModuleVersions,
+  type TestModuleCall,
 } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
-import { hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { formatHostBlock, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 /*
  * The real client is the oracle: it must install the same version and files through the mirror as from the origin.
@@ -34,18 +34,25 @@ let mirror: TestMirror
 beforeAll(async () => {
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
-  mirror = opened.use(await startMirror({ origin, config: { origins: { [HOST]: { allowPrivateAddresses: true } } } }))
+  mirror = opened.use(
+    await startMirror({ origin, config: { origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } } } }),
+  )
 })
 afterAll(() => opened.disposeAsync())
 
-function createWorkspace(calls: Record<string, ModuleCall>, route: 'direct' | 'mirror') {
+function createWorkspace(calls: Record<string, TestModuleCall>, route: 'direct' | 'mirror') {
   if (route === 'mirror') return createModuleWorkspace(mirror, calls)
   const env = { GIT_SSL_CAINFO: join(mirror.directory, 'origin-ca.pem') }
-  return createModuleWorkspace({ ...mirror, caPem: origin.caPem }, calls, hostConfig(HOST, origin.services()), env)
+  return createModuleWorkspace(
+    { ...mirror, caPem: origin.caPem },
+    calls,
+    formatHostBlock(REGISTRY_HOST, origin.services()),
+    env,
+  )
 }
 
 async function listedBy(server: TestMirror, module: string) {
-  const { modules } = (await askModuleVersions(server, module)).json()
+  const { modules } = (await requestModuleVersions(server, module)).json()
   return modules[0].versions.map(({ version }: { version: string }) => version)
 }
 
@@ -55,11 +62,11 @@ function run({ adminUrl, dataDir }: TestMirror, ...args: string[]) {
 }
 
 function serve(name: string, bytes: Buffer): string {
-  origin.page(HOST, `/files/${name}`, fileReply(bufferBody(bytes), 'etag'))
+  origin.page(REGISTRY_HOST, `/files/${name}`, fileReply(bufferBody(bytes), 'etag'))
   return `${origin.url()}files/${name}`
 }
 
-describe.skipIf(terraformAvailable() === undefined || gitHttpBackend() === undefined)('the real client', () => {
+describe.skipIf(terraformAvailable() === undefined || findGitHttpBackend() === undefined)('the real client', () => {
   test('selects the same module version through the mirror as from the origin, and so does warm', async () => {
     const joined = (...parts: (readonly string[])[]) =>
       fc.tuple(...parts.map((choices) => fc.constantFrom(...choices))).map((all) => all.join(''))
@@ -81,7 +88,7 @@ describe.skipIf(terraformAvailable() === undefined || gitHttpBackend() === undef
       }),
       { numRuns: process.env.HEAVY === undefined ? 30 : 300, seed: 1 },
     )
-    const calls: Record<string, ModuleCall> = {}
+    const calls: Record<string, TestModuleCall> = {}
     const warmed: Record<string, string> = {}
     for (const [index, { listed, constraints }] of cases.entries()) {
       const module = `acme/random${index}/aws`
@@ -90,8 +97,8 @@ describe.skipIf(terraformAvailable() === undefined || gitHttpBackend() === undef
       origin.fault({ kind: 'module-download', module }, { status: 404 })
       const versions = await listedBy(mirror, module)
       for (const [at, version] of constraints.entries()) {
-        calls[`m${index}_${at}`] = { source: `${HOST}/${module}`, version }
-        const chosen = newestMatchingModule(versions, parseModuleVersionConstraint(version))
+        calls[`m${index}_${at}`] = { source: `${REGISTRY_HOST}/${module}`, version }
+        const chosen = newestMatchingModuleVersion(versions, parseModuleVersionConstraint(version))
         if (chosen !== undefined) warmed[`m${index}_${at}`] = chosen
       }
     }
@@ -119,10 +126,10 @@ tar('names.tgz', ('/main.tf', '# rooted'), ('Icon\\r', ''), ('a\\\\b', ''), ('c:
 tar('space.tgz', ('my dir/módulo/main.tf', 'module "up" { source = "../up" }'), ('my dir/up/main.tf', '# up'), ('my%20dir/x', ''))
 with zipfile.ZipFile('padded.zip', 'w') as archive: archive.writestr('main.tf', '# padded')
 open('padded.zip', 'ab').write(bytes(900))`
-    await using directory = await SourceFolder.create({ 'make.py': script })
+    await using directory = await TempSourceDirectory.create({ 'make.py': script })
     directory.run('python3', 'make.py')
     const file = (name: string) => serve(name, directory.run('cat', name))
-    await using repository = await GitRepository.create()
+    await using repository = await TestGitRepository.create()
     await repository.commit({ 'main.tf': '# tagged\n', outside: { link: '/nonexistent/file' } }, { tag: 'v1' })
     await repository.commit({ 'main.tf': '# branch\n', 'a b/main.tf': '# spaced\n' })
     origin.serveGit('acme/odd', { path: repository.path })
@@ -134,16 +141,16 @@ open('padded.zip', 'ab').write(bytes(900))`
         (rest) => git + rest,
       ),
     ]
-    const calls: Record<string, ModuleCall> = {}
+    const calls: Record<string, TestModuleCall> = {}
     for (const [index, location] of locations.entries()) {
       origin.publishModule({ module: `acme/odd${index}/aws`, version: '1.0.0.1', location })
-      calls[`m${index}`] = { source: `${HOST}/acme/odd${index}/aws` }
+      calls[`m${index}`] = { source: `${REGISTRY_HOST}/acme/odd${index}/aws` }
     }
     const install = async (route: 'direct' | 'mirror') => {
       await using workspace = await createWorkspace(calls, route)
       const { code, output } = await workspace.run(['get'])
       expect(code, output).toBe(0)
-      const installed = Object.entries(await installedModules(workspace))
+      const installed = Object.entries(await readInstalledModuleDirs(workspace))
       const texts = installed.map(async ([key, path]) => [key, await readFile(join(path, 'main.tf'), 'utf8')])
       return Object.fromEntries(await Promise.all(texts))
     }
@@ -154,26 +161,32 @@ open('padded.zip', 'ab').write(bytes(900))`
 })
 
 test("a sealed mirror lists imported builds of a module version in the origin's order, with the same files", async () => {
-  await using directory = await SourceFolder.create({ 'a b/main.tf': '# a\n' })
+  await using directory = await TempSourceDirectory.create({ 'a b/main.tf': '# a\n' })
   const location = `${serve('builds.tgz', directory.run('tar', '-cz', 'a b'))}//a b`
   const module = 'acme/builds/aws'
   const builds = ['1.0.0+2', '1.0.0.0', '1.0.0+3', '1.0.0+1']
   for (const version of builds) origin.publishModule({ module, version, location })
-  await using online = await startMirror({ origin, config: { origins: { [HOST]: { allowPrivateAddresses: true } } } })
-  for (const version of builds.toReversed()) await fetchModule(online, module, version)
+  await using online = await startMirror({
+    origin,
+    config: { origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } } },
+  })
+  for (const version of builds.toReversed()) await fetchModuleFiles(online, module, version)
   await using sealed = await startMirror({ origin, config: { mode: 'sealed' } })
   const file = join(directory.path, 'export.tar')
   expect(await run(online, 'export', file)).toMatchObject({ code: 0 })
   expect(await run(sealed, 'import', file)).toMatchObject({ code: 0 })
   await sealed.restart()
   expect(await listedBy(sealed, module)).toEqual(builds)
-  expect(await fetchModule(sealed, module, '1.0.0.0')).toEqual({ 'a b/main.tf': '# a\n', 'a%20b/main.tf': '# a\n' })
+  expect(await fetchModuleFiles(sealed, module, '1.0.0.0')).toEqual({
+    'a b/main.tf': '# a\n',
+    'a%20b/main.tf': '# a\n',
+  })
 })
 
 test('a module that is listed as v1.0 but downloadable only as 1.0.0 is served', async () => {
-  await using directory = await SourceFolder.create({ 'main.tf': '# a\n' })
+  await using directory = await TempSourceDirectory.create({ 'main.tf': '# a\n' })
   const module = 'acme/spelled/aws'
   origin.publishModule({ module, version: '1.0.0', location: serve('a.tgz', directory.run('tar', '-cz', 'main.tf')) })
   origin.fault({ kind: 'module-versions', module }, { body: '{"modules":[{"versions":[{"version":"v1.0"}]}]}' })
-  expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# a\n' })
+  expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# a\n' })
 })

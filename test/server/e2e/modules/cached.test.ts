@@ -3,22 +3,22 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { blobFile } from '../../../fixtures/cached-archive.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { getBlobFilePath } from '../../../fixtures/cached-archive.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import {
-  askModule,
-  askModuleVersions,
   createModuleWorkspace,
-  fetchModule,
-  filesOf,
-  installedModules,
-  locationOf,
+  fetchModuleFiles,
   moduleDownloadPath,
+  parseServedLocation,
+  readInstalledModuleDirs,
+  readTarballFiles,
+  requestModuleDownload,
+  requestModuleVersions,
 } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
 import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
@@ -26,10 +26,10 @@ import { TestClock } from '../../../fixtures/test-clock.ts'
 
 /* Modules before, while and after they are cached. */
 
-const ready = gitHttpBackend() !== undefined
+const ready = findGitHttpBackend() !== undefined
 
 let origin: TestOrigin
-let repository: GitRepository
+let repository: TestGitRepository
 let clock: TestClock
 let mirror: TestMirror
 let count = 0
@@ -37,7 +37,7 @@ let count = 0
 beforeAll(async () => {
   if (!ready) return
   origin = await startOrigin()
-  repository = await GitRepository.create()
+  repository = await TestGitRepository.create()
   await repository.commit({ 'main.tf': '# one\n' }, { tag: 'v1.0.0' })
   origin.serveGit('acme/net', { path: repository.path })
   clock = new TestClock()
@@ -61,10 +61,10 @@ function publish(location: string): string {
   return module
 }
 
-const git = (query: string, name = 'acme/net'): string => `git::https://${HOST}/git/${name}.git${query}`
+const git = (query: string, name = 'acme/net'): string => `git::https://${REGISTRY_HOST}/git/${name}.git${query}`
 
-async function requestLocation(module: string): Promise<ReturnType<typeof locationOf>> {
-  return locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
+async function requestLocation(module: string): Promise<ReturnType<typeof parseServedLocation>> {
+  return parseServedLocation(await requestModuleDownload(mirror, module, '1.0.0'), module, '1.0.0')
 }
 
 function expireCachedMetadata(): void {
@@ -74,9 +74,11 @@ function expireCachedMetadata(): void {
 describe.skipIf(!ready)('a module that is not cached yet', () => {
   test('fifty concurrent requests for a module cause one clone', async () => {
     const module = publish(git('?ref=v1.0.0'))
-    await askModuleVersions(mirror, module)
-    const responses = await Promise.all(Array.from({ length: 50 }, () => askModule(mirror, module, '1.0.0')))
-    const locations = new Set(responses.map((response) => locationOf(response, module, '1.0.0').path))
+    await requestModuleVersions(mirror, module)
+    const responses = await Promise.all(
+      Array.from({ length: 50 }, () => requestModuleDownload(mirror, module, '1.0.0')),
+    )
+    const locations = new Set(responses.map((response) => parseServedLocation(response, module, '1.0.0').path))
     expect(locations.size).toBe(1)
     expect(origin.gitFetches).toBe(1)
     expect(origin.count(`module-download ${module}`)).toBe(1)
@@ -92,44 +94,45 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
   test('clients get the location of a slow module in time, and then wait for its archive', async (context) => {
     if (terraformAvailable() === undefined) return context.skip()
     const module = publish(git('//modules/a?ref=v1.0.0', 'acme/large'))
-    await using large = await GitRepository.create()
+    await using large = await TestGitRepository.create()
     await large.commit({ 'main.tf': '# one\n', 'modules/a/main.tf': '# a\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/large', { path: large.path })
     using slow = origin.fault({ kind: 'git', method: 'POST', times: 1 }, { delayMs: 9_000 })
     await using workspace = await createModuleWorkspace(mirror, {
-      slow: { source: `${HOST}/${module}`, version: '1.0.0' },
+      slow: { source: `${REGISTRY_HOST}/${module}`, version: '1.0.0' },
     })
     const path = moduleDownloadPath(module, '1.0.0')
     const [run, other] = await Promise.all([workspace.run(['init']), mirror.request(path)])
     expect([other.status, other.headers['x-terraform-get']]).toEqual([204, './archive/module.tar.gz//modules/a'])
     expect(run.code, run.output).toBe(0)
-    expect(await readFile(join((await installedModules(workspace)).slow ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
+    expect(await readFile(join((await readInstalledModuleDirs(workspace)).slow ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
     expect(slow.hitCount).toBe(1)
     expect(origin.gitFetches).toBe(1)
     // That location stays valid for clients that come later.
     const archive = path.replace('/download', '/archive/module.tar.gz')
-    expect(await filesOf((await mirror.request(archive)).body)).toMatchObject({ 'main.tf': '# one\n' })
+    expect(await readTarballFiles((await mirror.request(archive)).body)).toMatchObject({ 'main.tf': '# one\n' })
     expect((await mirror.request(archive, { method: 'HEAD' })).headers['content-length']).toMatch(/^\d+$/)
   })
 
   test('a module is rejected with MODULE_INVALID while its location names a missing subdirectory', async () => {
     const module = publish(git('//nope?ref=v1.0.0'))
-    const rejected = await askModule(mirror, module, '1.0.0')
+    const rejected = await requestModuleDownload(mirror, module, '1.0.0')
     expect([rejected.status, rejected.json().code]).toEqual([502, 'MODULE_INVALID'])
     expect(rejected.json().error).toContain('the directory "nope", which is not in it')
     origin.publishModule({ module, version: '1.0.0', location: git('?ref=v1.0.0') })
     // A request that arrives while the failed fetch is still cleaning up shares its result.
-    await expect.poll(() => fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
+    await expect.poll(() => fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
   })
 
   test('module versions are listed in canonical form, and omitted entries are logged', async () => {
     const module = publish(git('?ref=v1.0.0'))
     for (const version of ['v1.0.0', 'v1.1.0', '1.2', 'master', '1.3.0-rc.1+b.2'])
       origin.publishModule({ module, version, location: git('?ref=v1.0.0') })
-    const list = await askModuleVersions(mirror, module)
+    const list = await requestModuleVersions(mirror, module)
     const versions = list.json().modules[0].versions.map(({ version }: { version: string }) => version)
     expect(versions).toEqual(['1.0.0', '1.1.0', '1.2.0', '1.3.0-rc.1+b.2'])
-    for (const version of versions) locationOf(await askModule(mirror, module, version), module, version)
+    for (const version of versions)
+      parseServedLocation(await requestModuleDownload(mirror, module, version), module, version)
     const requested = origin.requests.filter(({ kind }) => kind === 'module-download').map(({ version }) => version)
     expect(requested).toEqual(['1.0.0', 'v1.1.0', '1.2', '1.3.0-rc.1+b.2'])
     const problems = mirror.logLines.flatMap(({ problems: found }) => (found as string[] | undefined) ?? [])
@@ -140,39 +143,41 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
       ]),
     )
     for (const version of ['master', '1.9.9'])
-      expect((await askModule(mirror, module, version)).status, version).toBe(404)
+      expect((await requestModuleDownload(mirror, module, version)).status, version).toBe(404)
   })
 
   test('an unknown module, module service or origin returns 404 with a specific error code', async () => {
-    expect((await askModule(mirror, 'acme/nothing/aws', '1.0.0')).json().code).toBe('MODULE_NOT_FOUND')
-    expect((await askModuleVersions(mirror, 'acme/nothing/aws')).status).toBe(404)
+    expect((await requestModuleDownload(mirror, 'acme/nothing/aws', '1.0.0')).json().code).toBe('MODULE_NOT_FOUND')
+    expect((await requestModuleVersions(mirror, 'acme/nothing/aws')).status).toBe(404)
     using _gone = origin.fault({ kind: 'discovery', host: 'cdn.example.test' }, { status: 404 })
-    const response = await askModuleVersions(mirror, 'cdn.example.test/acme/net/aws')
+    const response = await requestModuleVersions(mirror, 'cdn.example.test/acme/net/aws')
     expect([response.status, response.json().code]).toEqual([404, 'NO_MODULE_SERVICE'])
-    const foreign = await askModuleVersions(mirror, 'nowhere.example.test/acme/net/aws')
+    const foreign = await requestModuleVersions(mirror, 'nowhere.example.test/acme/net/aws')
     expect([foreign.status, foreign.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
   })
 
   test("client credentials never reach the origin, and the origin's token goes to no other host", async () => {
-    await using guarded = await startOrigin({ tokens: { [HOST]: 'token-of-the-origin' } })
-    await using archive = await SourceFolder.create({ 'main.tf': '# a\n' })
+    await using guarded = await startOrigin({ tokens: { [REGISTRY_HOST]: 'token-of-the-origin' } })
+    await using archive = await TempSourceDirectory.create({ 'main.tf': '# a\n' })
     guarded.page('cdn.example.test', '/files/a', fileReply(bufferBody(archive.run('tar', '-cz', 'main.tf')), 'etag'))
     const location = `${guarded.url('cdn.example.test')}files/a?archive=tgz&token=planted`
     guarded.publishModule({ module: 'acme/net/aws', version: '1.0.0', location })
     await using tokenMirror = await startMirror({
       origin: guarded,
       config: {
-        origins: { [HOST]: { token: 'token-of-the-origin', allowPrivateAddresses: true } },
+        origins: { [REGISTRY_HOST]: { token: 'token-of-the-origin', allowPrivateAddresses: true } },
         log: { format: 'json', level: 'trace' },
       },
     })
     const headers = { authorization: 'Bearer planted-token', cookie: 'planted' }
-    const response = await askModule(tokenMirror, 'acme/net/aws', '1.0.0', { headers })
-    const { path } = locationOf(response, 'acme/net/aws', '1.0.0')
+    const response = await requestModuleDownload(tokenMirror, 'acme/net/aws', '1.0.0', { headers })
+    const { path } = parseServedLocation(response, 'acme/net/aws', '1.0.0')
     expect((await tokenMirror.request(path, { headers })).status).toBe(200)
     for (const request of guarded.requests) {
       expect(JSON.stringify(request.headers)).not.toContain('planted')
-      expect(request.headers.authorization).toBe(request.host === HOST ? 'Bearer token-of-the-origin' : undefined)
+      expect(request.headers.authorization).toBe(
+        request.host === REGISTRY_HOST ? 'Bearer token-of-the-origin' : undefined,
+      )
     }
     expect(guarded.requests.map(({ url }) => url)).toContain('/at/cdn.example.test/files/a?token=planted')
     expect(tokenMirror.logText + (await tokenMirror.metrics())).not.toMatch(/planted|token-of-the-origin/)
@@ -181,7 +186,7 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
 
 describe.skipIf(!ready)('a cached module', () => {
   test('a cached module stays unchanged if its tag is moved, and the log names both commits', async () => {
-    const source = await GitRepository.create()
+    const source = await TestGitRepository.create()
     await using _source = source
     const before = await source.commit({ 'main.tf': '# before\n' }, { tag: 'v1' })
     origin.serveGit('acme/moved', { path: source.path })
@@ -195,17 +200,17 @@ describe.skipIf(!ready)('a cached module', () => {
     await expect.poll(report).toMatchObject({ level: 'error', offered: after })
     expect(report()?.msg).toContain('was moved')
     expect(await mirror.metrics()).toMatch(/^terramirror_release_changes_total 1$/m)
-    expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# before\n' })
+    expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# before\n' })
     // Not even a lost archive is replaced by the new commit.
-    await rm(blobFile(mirror, first.digest))
-    const lost = await askModule(mirror, module, '1.0.0')
+    await rm(getBlobFilePath(mirror, first.digest))
+    const lost = await requestModuleDownload(mirror, module, '1.0.0')
     expect([lost.status, lost.json().code]).toEqual([502, 'RELEASE_CHANGED'])
     expect(lost.json().error).toContain(before)
     expect(lost.json().error).toContain(after)
   })
 
   test('a module from a branch follows new commits, and its previous archive is still served', async () => {
-    const source = await GitRepository.create()
+    const source = await TestGitRepository.create()
     await using _source = source
     await source.commit({ 'main.tf': '# before\n' })
     origin.serveGit('acme/branch', { path: source.path })
@@ -216,13 +221,16 @@ describe.skipIf(!ready)('a cached module', () => {
     expireCachedMetadata()
     {
       using _away = origin.fault({ kind: 'git' }, { status: 503 })
-      const stale = await askModule(mirror, module, '1.0.0')
-      expect([stale.headers['terramirror-cache'], locationOf(stale, module, '1.0.0')]).toEqual(['stale', first])
+      const stale = await requestModuleDownload(mirror, module, '1.0.0')
+      expect([stale.headers['terramirror-cache'], parseServedLocation(stale, module, '1.0.0')]).toEqual([
+        'stale',
+        first,
+      ])
     }
     expireCachedMetadata()
     await expect.poll(() => requestLocation(module)).not.toEqual(first)
-    expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
-    expect(await filesOf((await mirror.request(first.path)).body)).toEqual({ 'main.tf': '# before\n' })
+    expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
+    expect(await readTarballFiles((await mirror.request(first.path)).body)).toEqual({ 'main.tf': '# before\n' })
   })
 
   test('a damaged module archive is fetched again, or returns 502 while the origin is down', async () => {
@@ -243,7 +251,7 @@ describe.skipIf(!ready)('a cached module', () => {
     await using corrupting = await startMirror({ origin, wrapBlobs: withFlippedBit })
     const module = publish(git('?ref=v1.0.0'))
     await using workspace = await createModuleWorkspace(corrupting, {
-      wrong: { source: `${HOST}/${module}`, version: '1.0.0' },
+      wrong: { source: `${REGISTRY_HOST}/${module}`, version: '1.0.0' },
     })
     const run = await workspace.run(['init'])
     expect(run.code).not.toBe(0)
@@ -257,7 +265,7 @@ describe.skipIf(!ready)('a cached module', () => {
       origin.publishModule({ module, version: '2.0.0', location: git('?ref=v1.0.0') })
       {
         await using online = await startMirror({ origin, directory })
-        locationOf(await askModule(online, module, '1.0.0'), module, '1.0.0')
+        parseServedLocation(await requestModuleDownload(online, module, '1.0.0'), module, '1.0.0')
       }
       origin.reset()
       const sealedClock = new TestClock()
@@ -268,13 +276,13 @@ describe.skipIf(!ready)('a cached module', () => {
         config: { mode: 'sealed' },
       })
       for (let round = 0; round < 2; round++) {
-        const list = await askModuleVersions(sealed, module)
+        const list = await requestModuleVersions(sealed, module)
         expect(list.json()).toEqual({ modules: [{ versions: [{ version: '1.0.0' }] }] })
-        expect(await fetchModule(sealed, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
+        expect(await fetchModuleFiles(sealed, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
         for (const response of [
-          await askModule(sealed, module, '2.0.0'),
-          await askModule(sealed, 'acme/nothing/aws', '1.0.0'),
-          await askModuleVersions(sealed, 'acme/nothing/aws'),
+          await requestModuleDownload(sealed, module, '2.0.0'),
+          await requestModuleDownload(sealed, 'acme/nothing/aws', '1.0.0'),
+          await requestModuleVersions(sealed, 'acme/nothing/aws'),
         ])
           expect([response.status, response.json().code]).toEqual([404, 'NOT_CACHED'])
         sealedClock.advance(365 * 24 * 3_600_000)
@@ -290,7 +298,7 @@ describe.skipIf(!ready)('a cached module', () => {
     const first = await requestLocation(module)
     origin.withdrawModule(module)
     expireCachedMetadata()
-    expect((await askModuleVersions(mirror, module)).json()).toEqual({
+    expect((await requestModuleVersions(mirror, module)).json()).toEqual({
       modules: [{ versions: [{ version: '1.0.0' }] }],
     })
     expect(await requestLocation(module)).toEqual(first)
@@ -321,7 +329,7 @@ describe.skipIf(!ready)('a cached module', () => {
 })
 
 async function flipBit(of: TestMirror, digest: string): Promise<void> {
-  const file = blobFile(of, digest)
+  const file = getBlobFilePath(of, digest)
   const bytes = await readFile(file)
   bytes.writeUInt8(bytes.readUInt8(bytes.length >> 1) ^ 1, bytes.length >> 1)
   await chmod(file, 0o600)

@@ -1,24 +1,24 @@
 import { readFile, readlink, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import {
-  askModule,
-  askModuleVersions,
-  bothServicesConfig,
   createModuleWorkspace,
-  init,
-  installedModules,
-  localUrl,
-  type ModuleCall,
+  expectInitSucceeds,
+  getMirrorIpUrl,
+  providerAndModuleHostBlock,
+  readInstalledModuleDirs,
+  requestModuleDownload,
+  requestModuleVersions,
+  type TestModuleCall,
 } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
-import { SshHost, sshServer } from '../../../fixtures/origin/ssh-host.ts'
+import { findSshd, TestSshServer } from '../../../fixtures/origin/ssh-host.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 /*
@@ -27,13 +27,13 @@ import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terrafor
  */
 
 const TOKEN = 'token-of-the-git-host'
-const ready = [terraformAvailable(), gitHttpBackend(), sshServer()].every((program) => program !== undefined)
+const ready = [terraformAvailable(), findGitHttpBackend(), findSshd()].every((program) => program !== undefined)
 
 let origin: TestOrigin
 let mirror: TestMirror
-let sshHost: SshHost
+let sshHost: TestSshServer
 let opened: AsyncDisposableStack
-let calls: Record<string, ModuleCall>
+let calls: Record<string, TestModuleCall>
 
 /** The expected text of `main.tf` in each installed module. */
 const expectedTexts: Record<string, string> = {}
@@ -51,7 +51,7 @@ function publish(
     location,
     ...(responseStyle && { responseStyle }),
   })
-  calls[name] = { source: `${HOST}/acme/${name}/aws${subdirectory}`, version: '1.0.0' }
+  calls[name] = { source: `${REGISTRY_HOST}/acme/${name}/aws${subdirectory}`, version: '1.0.0' }
   expectedTexts[name] = expected
 }
 
@@ -59,7 +59,7 @@ beforeAll(async () => {
   if (!ready) return
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
-  sshHost = opened.use(await SshHost.start())
+  sshHost = opened.use(await TestSshServer.start())
   calls = {}
   await publishArchives()
   await publishRepositories()
@@ -68,7 +68,7 @@ beforeAll(async () => {
     await startMirror({
       origin,
       config: {
-        origins: { [HOST]: { allowPrivateAddresses: true } },
+        origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } },
         hosts: {
           [origin.address]: { token: TOKEN, caFile: './origin-ca.pem' },
           [`127.0.0.1:${sshHost.port}`]: { sshKeyFile: sshHost.keyFile, knownHostsFile: sshHost.knownHostsFile },
@@ -82,7 +82,7 @@ afterAll(async () => {
 })
 
 async function publishArchives(): Promise<void> {
-  await using source = await SourceFolder.create({
+  await using source = await TempSourceDirectory.create({
     'top/main.tf': '# top\n',
     'top/link.tf': { link: 'sub/main.tf' },
     'top/run.sh': { run: '#!/bin/sh\n' },
@@ -103,7 +103,7 @@ async function publishArchives(): Promise<void> {
     '/v1/modules/acme/dotted/aws/1.0.0/archive.tar.gz': tar('z', '-C', 'top', '.'),
     '/v1/modules/acme/up/aws/archive': tar('z', '-C', 'top', '.'),
   }
-  for (const [path, body] of Object.entries(pages)) origin.page(HOST, path, fileReply(body, 'etag'))
+  for (const [path, body] of Object.entries(pages)) origin.page(REGISTRY_HOST, path, fileReply(body, 'etag'))
   const files = (name: string) => `${origin.url()}files/${name}`
 
   publish('zip', files('a.zip'), { expected: '# top\n' })
@@ -121,9 +121,9 @@ async function publishArchives(): Promise<void> {
 }
 
 async function publishRepositories(): Promise<void> {
-  const inner = opened.use(await GitRepository.create())
+  const inner = opened.use(await TestGitRepository.create())
   await inner.commit({ 'main.tf': '# of a submodule\n' })
-  const net = opened.use(await GitRepository.create())
+  const net = opened.use(await TestGitRepository.create())
   const first = await net.commit({ 'main.tf': '# one\n', 'run.sh': { run: '#!/bin/sh\n' } }, { tag: 'v1.0.0' })
   net.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${inner.path}`, 'inner')
   net.git('config', '--file', '.gitmodules', 'submodule.inner.url', '../inner.git')
@@ -140,7 +140,7 @@ async function publishRepositories(): Promise<void> {
   origin.serveGit('acme/dumb', { path: inner.path, style: 'dumb' })
   origin.serveGit('acme/old', { path: net.path, style: 'v0' })
   origin.serveGit('acme/private', { path: net.path, login: `x-access-token:${TOKEN}` })
-  const git = (name: string, rest: string) => `git::https://${HOST}/git/acme/${name}.git${rest}`
+  const git = (name: string, rest: string) => `git::https://${REGISTRY_HOST}/git/acme/${name}.git${rest}`
   const elsewhere = (name: string, rest: string) => `git::${origin.url()}git/acme/${name}.git${rest}`
 
   publish('tag', git('net', '?ref=v1.0.0'), { expected: '# one\n' })
@@ -162,31 +162,31 @@ async function publishRepositories(): Promise<void> {
 
 async function publishNested(): Promise<void> {
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-  const outer = opened.use(await GitRepository.create())
+  const outer = opened.use(await TestGitRepository.create())
   await outer.commit(
     {
       'main.tf':
-        `terraform {\n  required_providers {\n    widget = { source = "${HOST}/acme/widget" }\n  }\n}\n` +
-        `module "inner" {\n  source = "${HOST}/acme/both/aws//deep"\n  version = "1.0.0"\n}\n`,
+        `terraform {\n  required_providers {\n    widget = { source = "${REGISTRY_HOST}/acme/widget" }\n  }\n}\n` +
+        `module "inner" {\n  source = "${REGISTRY_HOST}/acme/both/aws//deep"\n  version = "1.0.0"\n}\n`,
     },
     { tag: 'v1.0.0' },
   )
   origin.serveGit('acme/outer', { path: outer.path })
   const main = await readFile(join(outer.path, 'main.tf'), 'utf8')
-  publish('nested', `git::https://${HOST}/git/acme/outer.git?ref=v1.0.0`, { expected: main })
+  publish('nested', `git::https://${REGISTRY_HOST}/git/acme/outer.git?ref=v1.0.0`, { expected: main })
 }
 
 /** Runs `init` with all calls. Each module must have the right files. */
 async function expectAllInstalled(cliConfig?: string): Promise<void> {
   await using workspace = await createModuleWorkspace(mirror, calls, cliConfig)
-  await init(workspace, mirror)
-  const directories = await installedModules(workspace)
+  await expectInitSucceeds(workspace, mirror)
+  const directories = await readInstalledModuleDirs(workspace)
   const found: Record<string, string> = {}
   for (const name of Object.keys(calls))
     found[name] = await readFile(join(directories[name] ?? 'none', 'main.tf'), 'utf8').catch(String)
   expect(found).toEqual(expectedTexts)
   expect(await readFile(join(directories['nested.inner'] ?? 'none', 'main.tf'), 'utf8')).toBe('# deep\n')
-  expect(await workspace.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+  expect(await workspace.installed()).toEqual([`${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   // Links have become files, and execute permissions are kept.
   await expect(readlink(join(directories.targz ?? '', 'link.tf'))).rejects.toMatchObject({ code: 'EINVAL' })
   expect(await readFile(join(directories.targz ?? '', 'link.tf'), 'utf8')).toBe('# sub\n')
@@ -200,8 +200,8 @@ async function expectAllInstalled(cliConfig?: string): Promise<void> {
 async function fetchModuleResponses(): Promise<string> {
   const shown: unknown[] = []
   for (const name of Object.keys(calls)) {
-    const list = await askModuleVersions(mirror, `acme/${name}/aws`)
-    const { headers } = await askModule(mirror, `acme/${name}/aws`, '1.0.0')
+    const list = await requestModuleVersions(mirror, `acme/${name}/aws`)
+    const { headers } = await requestModuleDownload(mirror, `acme/${name}/aws`, '1.0.0')
     shown.push(list.headers, list.json(), headers)
   }
   return JSON.stringify(shown)
@@ -216,7 +216,7 @@ describe.skipIf(!ready)('terraform init with every form of module location', () 
 
   test('installs providers and modules through a host block, without fetching them again', async () => {
     origin.reset()
-    await expectAllInstalled(bothServicesConfig(localUrl(mirror)))
+    await expectAllInstalled(providerAndModuleHostBlock(getMirrorIpUrl(mirror)))
     expect([origin.gitFetches, origin.count('archive'), origin.count('module-download')]).toEqual([0, 0, 0])
   })
 

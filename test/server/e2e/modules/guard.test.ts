@@ -1,16 +1,16 @@
 import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
-import { type Answer, spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { askModule, fetchModule, locationOf } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { spawnMirror, startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles, parseServedLocation, requestModuleDownload } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { SshHost, sshServer } from '../../../fixtures/origin/ssh-host.ts'
-import { startProxy } from '../../../fixtures/proxy-fixture.ts'
-import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
+import { findSshd, TestSshServer } from '../../../fixtures/origin/ssh-host.ts'
+import { startForwardProxy } from '../../../fixtures/proxy-fixture.ts'
+import { createTestCa } from '../../../fixtures/tls-fixture.ts'
 
 /**
  * Tests which hosts git may reach, and which programs it may run. All servers are on loopback. The origin's host is
@@ -18,20 +18,20 @@ import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
  */
 
 const CDN = 'cdn.example.test'
-const ready = [gitHttpBackend(), sshServer()].every((program) => program !== undefined)
+const ready = [findGitHttpBackend(), findSshd()].every((program) => program !== undefined)
 
 let opened: AsyncDisposableStack
 let origin: TestOrigin
-let sshHost: SshHost
-let net: GitRepository
+let sshHost: TestSshServer
+let net: TestGitRepository
 let count = 0
 
 beforeAll(async () => {
   if (!ready) return
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
-  sshHost = opened.use(await SshHost.start())
-  net = opened.use(await GitRepository.create())
+  sshHost = opened.use(await TestSshServer.start())
+  net = opened.use(await TestGitRepository.create())
   await net.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
   origin.serveGit('acme/net', { path: net.path })
 })
@@ -52,16 +52,16 @@ function publish(location: string): string {
 
 function start(config: Record<string, unknown> & { rules?: Record<string, unknown> } = {}): Promise<TestMirror> {
   const { rules = {}, ...rest } = config
-  return startMirror({ origin, config: { upstream: { retries: 0 }, ...rest, origins: { [HOST]: rules } } })
+  return startMirror({ origin, config: { upstream: { retries: 0 }, ...rest, origins: { [REGISTRY_HOST]: rules } } })
 }
 
-async function requestRejectedModule(mirror: TestMirror, location: string): Promise<Answer> {
-  const response = await askModule(mirror, publish(location), '1.0.0')
+async function requestRejectedModule(mirror: TestMirror, location: string): Promise<TestMirrorResponse> {
+  const response = await requestModuleDownload(mirror, publish(location), '1.0.0')
   expect(response.headers['x-terraform-get']).toBeUndefined()
   return response
 }
 
-const own = (rest: string): string => `git::https://${HOST}/git/${rest}`
+const own = (rest: string): string => `git::https://${REGISTRY_HOST}/git/${rest}`
 /** The same server at an address that is not configured for any origin. */
 const elsewhere = (): string => `${origin.url(CDN)}git/acme/net.git`
 /** Requests that reached the server at that address. */
@@ -91,11 +91,11 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
 
   test.each([
     ['a private address', () => elsewhere(), 'UPSTREAM_REFUSED'],
-    ['plain http', () => `http://${HOST}/git/acme/net.git`, 'UPSTREAM_REFUSED'],
+    ['plain http', () => `http://${REGISTRY_HOST}/git/acme/net.git`, 'UPSTREAM_REFUSED'],
     ['a file', () => `file://${net.path}`, 'UPSTREAM_REFUSED'],
   ])('a git redirect to %s is rejected', async (_, target, code) => {
     const redirect = `${target()}/info/refs?service=git-upload-pack`
-    using away = origin.fault({ kind: 'git', host: HOST }, { redirect })
+    using away = origin.fault({ kind: 'git', host: REGISTRY_HOST }, { redirect })
     const response = await requestRejectedModule(mirror, own('acme/net.git'))
     expect([response.status, response.json().code], response.json().error).toEqual([502, code])
     expect(away.hitCount).toBe(1)
@@ -103,10 +103,10 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
   })
 
   test('a git redirect within the same host is followed', async () => {
-    const redirect = `https://${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`
+    const redirect = `https://${REGISTRY_HOST}/git/acme/net.git/info/refs?service=git-upload-pack`
     using away = origin.fault({ kind: 'git', repository: 'acme/old' }, { redirect })
     origin.serveGit('acme/old', { path: net.path })
-    expect(await fetchModule(mirror, publish(own('acme/old.git?ref=v1.0.0')), '1.0.0')).toEqual({
+    expect(await fetchModuleFiles(mirror, publish(own('acme/old.git?ref=v1.0.0')), '1.0.0')).toEqual({
       'main.tf': '# net\n',
     })
     expect(away.hitCount).toBeGreaterThan(0)
@@ -119,7 +119,7 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
     ['a command', () => 'ext::sh -c touch%20/tmp/x', 'MODULE_SOURCE_REFUSED'],
     ['an option', () => '--upload-pack=touch', 'UPSTREAM_INVALID'],
   ])('a submodule whose URL is %s is rejected', async (_, url, code) => {
-    await using outer = await GitRepository.create()
+    await using outer = await TestGitRepository.create()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${net.path}`, 'sub')
     await outer.directory.write({ '.gitmodules': `[submodule "sub"]\n\tpath = sub\n\turl = ${url()}\n` })
     await outer.commit({})
@@ -130,19 +130,19 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
   })
 
   test('the error names the submodule that cannot be fetched', async () => {
-    await using outer = await GitRepository.create()
+    await using outer = await TestGitRepository.create()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${net.path}`, 'sub')
     await outer.directory.write({ '.gitmodules': '[submodule "sub"]\n\tpath = sub\n\turl = ../private.git\n' })
     await outer.commit({})
     origin.serveGit('acme/outer', { path: outer.path })
     origin.serveGit('acme/private', { path: net.path, login: 'somebody:else' })
     const { code, upstream_url: url, error } = (await requestRejectedModule(mirror, own('acme/outer.git'))).json()
-    expect([code, url]).toEqual(['UPSTREAM_STATUS', `https://${HOST}/git/acme/private.git`])
-    expect(error).toContain(`check the credentials in hosts.${HOST}`)
+    expect([code, url]).toEqual(['UPSTREAM_STATUS', `https://${REGISTRY_HOST}/git/acme/private.git`])
+    expect(error).toContain(`check the credentials in hosts.${REGISTRY_HOST}`)
   })
 
   test('git does not follow http-alternates to another address', async () => {
-    await using lacking = await GitRepository.create()
+    await using lacking = await TestGitRepository.create()
     await lacking.commit({ 'main.tf': '# net\n' })
     const blob = lacking.git('rev-parse', 'HEAD:main.tf')
     await rm(join(lacking.path, '.git/objects', blob.slice(0, 2), blob.slice(2)))
@@ -155,15 +155,15 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
   })
 
   test.each([
-    ['hg', `hg::https://${HOST}/net`],
-    ['s3', `s3::https://${HOST}/bucket/net.zip`],
-    ['gcs', `gcs::https://${HOST}/storage/v1/bucket/net.zip`],
-    ['git::http', `git::http://${HOST}/git/acme/net.git`],
+    ['hg', `hg::https://${REGISTRY_HOST}/net`],
+    ['s3', `s3::https://${REGISTRY_HOST}/bucket/net.zip`],
+    ['gcs', `gcs::https://${REGISTRY_HOST}/storage/v1/bucket/net.zip`],
+    ['git::http', `git::http://${REGISTRY_HOST}/git/acme/net.git`],
     ['git::file', 'git::file:///nowhere'],
-    ['git::ssh', `git::ssh://git@${HOST}/acme/net.git`],
-    ['git', `git::https://${HOST}/net.git?ref=--upload-pack=touch`],
+    ['git::ssh', `git::ssh://git@${REGISTRY_HOST}/acme/net.git`],
+    ['git', `git::https://${REGISTRY_HOST}/net.git?ref=--upload-pack=touch`],
     ['git', 'git::ssh://-oProxyCommand=touch/net.git'],
-    ['git', `git::https://${HOST}/git/acme/net.git?sshkey=cGxhbnRlZA==`],
+    ['git', `git::https://${REGISTRY_HOST}/git/acme/net.git?sshkey=cGxhbnRlZA==`],
     ['ext', 'ext::sh -c touch'],
   ])('an unsupported or unsafe %s source is rejected and never passed to the client: %s', async (scheme, location) => {
     const response = await requestRejectedModule(mirror, location)
@@ -174,7 +174,7 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
   })
 
   test('a module archive over plain http is rejected', async () => {
-    const response = await requestRejectedModule(mirror, `http://${HOST}/files/a.zip`)
+    const response = await requestRejectedModule(mirror, `http://${REGISTRY_HOST}/files/a.zip`)
     expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
     expect(response.json().error).toContain('http: is not an allowed scheme')
   })
@@ -199,11 +199,11 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
     expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
     expect(response.json().error).toContain('allowedHosts')
     const module = publish(sshHost.source(net.path))
-    expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# net\n' })
+    expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# net\n' })
   })
 
   test('a git redirect to a host outside allowedHosts is rejected, whatever its address', async () => {
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     await using mirror = await start({
       upstream: { retries: 0, proxy: `http://127.0.0.1:${proxy.port}` },
       rules: { allowedHosts: [CDN] },
@@ -217,7 +217,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
   })
 
   test('an unknown ssh host key is rejected before the login', async () => {
-    await using files = await SourceFolder.create()
+    await using files = await TempSourceDirectory.create()
     files.run('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', 'other')
     const other = await readFile(join(files.path, 'other.pub'), 'utf8')
     await files.write({ known_hosts: `[127.0.0.1]:${sshHost.port} ${other}` })
@@ -233,7 +233,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
   })
 
   test("the error points to the credentials if the ssh host rejects the mirror's key", async () => {
-    await using files = await SourceFolder.create()
+    await using files = await TempSourceDirectory.create()
     files.run('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', 'other')
     await using mirror = await start({ rules: allowPrivate, ...ssh({ sshKeyFile: join(files.path, 'other') }) })
     const response = await requestRejectedModule(mirror, sshHost.source(net.path))
@@ -242,7 +242,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
   })
 
   test("a git host's certificate from an unknown CA is rejected, unless the host's caFile has that CA", async () => {
-    await using foreign = await startOrigin({ ca: await createTestAuthority() })
+    await using foreign = await startOrigin({ ca: await createTestCa() })
     foreign.serveGit('acme/net', { path: net.path })
     const location = `git::${foreign.url()}git/acme/net.git?ref=v1.0.0`
     {
@@ -251,18 +251,18 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
       expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_TLS'])
       expect(foreign.requests).toEqual([])
     }
-    await using files = await SourceFolder.create({ 'ca.pem': foreign.caPem })
+    await using files = await TempSourceDirectory.create({ 'ca.pem': foreign.caPem })
     const hosts = { [foreign.address]: { caFile: join(files.path, 'ca.pem') } }
     await using mirror = await start({ rules: allowPrivate, hosts })
-    expect(await fetchModule(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
+    expect(await fetchModuleFiles(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
   })
 
   test('git uses the configured proxy and its credentials', async () => {
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     const upstream = { retries: 0, proxy: `http://me:planted@127.0.0.1:${proxy.port}` }
     const location = `git::https://${CDN}/git/acme/net.git?ref=v1.0.0`
     await using mirror = await start({ upstream })
-    expect(await fetchModule(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
+    expect(await fetchModuleFiles(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
     expect(new Set(proxy.requests)).toEqual(new Set([`CONNECT ${CDN}:443`]))
     expect(new Set(proxy.authorizations)).toEqual(new Set([`Basic ${btoa('me:planted')}`]))
     expect(mirror.logText).not.toContain('planted')
@@ -275,15 +275,15 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
 
 describe.skipIf(!ready)('git subprocesses', () => {
   test('git runs no program configured by the environment, the user, the system or the repository', async () => {
-    await using trap = await SourceFolder.create({
+    await using trap = await TempSourceDirectory.create({
       'run.sh': { run: `#!/bin/sh\necho "$0 $*" >>"$(dirname "$0")/ran"\ncat\n` },
     })
     const run = join(trap.path, 'run.sh')
-    await using proxy = await startProxy(origin.port)
+    await using proxy = await startForwardProxy(origin.port)
     const proxyUrl = `http://127.0.0.1:${proxy.port}`
     const settings =
       `[core]\n\thooksPath = ${trap.path}/hooks\n\tsshCommand = ${run}\n\tfsmonitor = ${run}\n\tgitProxy = ${run}\n` +
-      `[credential]\n\thelper = ${run}\n[url "file:///nowhere/"]\n\tinsteadOf = https://${HOST}/\n` +
+      `[credential]\n\thelper = ${run}\n[url "file:///nowhere/"]\n\tinsteadOf = https://${REGISTRY_HOST}/\n` +
       `[filter "trap"]\n\tsmudge = ${run}\n\trequired = true\n[filter "lfs"]\n\tsmudge = ${run}\n\tprocess = ${run}\n` +
       `[uploadpack]\n\tpackObjectsHook = ${run}\n[http]\n\tproxy = ${proxyUrl}\n`
     const hook = { run: `#!/bin/sh\n${run} hook\n` }
@@ -306,7 +306,7 @@ describe.skipIf(!ready)('git subprocesses', () => {
         ]),
       ),
     })
-    await using repository = await GitRepository.create()
+    await using repository = await TestGitRepository.create()
     await repository.commit(
       {
         'main.tf': '# trapped\n',
@@ -337,7 +337,7 @@ describe.skipIf(!ready)('git subprocesses', () => {
     try {
       Object.assign(process.env, planted)
       await using mirror = await start({ upstream: { retries: 0, proxy: 'off' } })
-      const files = await fetchModule(mirror, publish(own('acme/trapped.git?ref=v1.0.0')), '1.0.0')
+      const files = await fetchModuleFiles(mirror, publish(own('acme/trapped.git?ref=v1.0.0')), '1.0.0')
       expect(files).toMatchObject({ 'main.tf': '# trapped\n', 'big.bin': expect.stringContaining('git-lfs') })
     } finally {
       for (const name of Object.keys(planted)) delete process.env[name]
@@ -350,9 +350,11 @@ describe.skipIf(!ready)('git subprocesses', () => {
   test('git processes have no secrets in their arguments, and exit when the mirror stops', async () => {
     const login = 'planted-user:planted-password'
     origin.serveGit('acme/secret', { path: net.path, login })
-    const mirror = await start({ hosts: { [HOST]: { basic: login } } })
+    const mirror = await start({ hosts: { [REGISTRY_HOST]: { basic: login } } })
     using _hangs = origin.fault({ kind: 'git', method: 'POST', repository: 'acme/secret' }, { hang: true })
-    const request = askModule(mirror, publish(own('acme/secret.git?ref=v1.0.0')), '1.0.0').catch(() => undefined)
+    const request = requestModuleDownload(mirror, publish(own('acme/secret.git?ref=v1.0.0')), '1.0.0').catch(
+      () => undefined,
+    )
     await origin.until(() => origin.count('POST git acme/secret') > 0)
     const running = await listGitProcesses(mirror)
     expect(running.length).toBeGreaterThan(1)
@@ -373,7 +375,9 @@ describe.skipIf(!ready)('git subprocesses', () => {
   test('git processes exit when the mirror is killed, and the next start deletes their work directories', async () => {
     await using mirror = await spawnMirror({ origin })
     using _hangs = origin.fault({ kind: 'git', method: 'POST' }, { hang: true })
-    const request = askModule(mirror, publish(own('acme/net.git?ref=v1.0.0')), '1.0.0').catch(() => undefined)
+    const request = requestModuleDownload(mirror, publish(own('acme/net.git?ref=v1.0.0')), '1.0.0').catch(
+      () => undefined,
+    )
     await origin.until(() => origin.count('POST git acme/net') > 0)
     await mirror.kill()
     await request
@@ -399,7 +403,7 @@ describe.skipIf(!ready)('git subprocesses', () => {
     await using mirror = await start({ upstream: { retries: 2 } })
     using dropped = origin.fault({ kind: 'git', method: 'POST', times: 1 }, { drop: true })
     const module = publish(own('acme/net.git?ref=v1.0.0'))
-    locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
+    parseServedLocation(await requestModuleDownload(mirror, module, '1.0.0'), module, '1.0.0')
     expect(dropped.hitCount).toBe(1)
   })
 })

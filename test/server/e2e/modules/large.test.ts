@@ -5,13 +5,13 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { askModule, locationOf } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { parseServedLocation, requestModuleDownload } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { MAIN } from '../../../programs.ts'
+import { PROGRAM_ENTRY_POINT } from '../../../programs.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 
 /**
@@ -26,19 +26,19 @@ const MODULE_MB = HEAVY ? 100 : 1
 /** Garbage that V8 may keep: 66 MB and 42 MB were measured. Far less than the module. */
 const MAX_GROWTH_MB = 80
 /** With the same flag as `npm start` and the image. Without it V8 keeps more garbage, whatever the module's size. */
-const PRODUCTION_COMMAND = [process.execPath, '--max-semi-space-size=2', MAIN] as const
-const ready = gitHttpBackend() !== undefined
+const PRODUCTION_COMMAND = [process.execPath, '--max-semi-space-size=2', PROGRAM_ENTRY_POINT] as const
+const ready = findGitHttpBackend() !== undefined
 
 let origin: TestOrigin
-let long: GitRepository
-let large: GitRepository
+let long: TestGitRepository
+let large: TestGitRepository
 
 beforeAll(async () => {
   if (!ready) return
   origin = await startOrigin()
-  long = await GitRepository.create()
+  long = await TestGitRepository.create()
   await importHistory(long, HISTORY_MB)
-  large = await GitRepository.create()
+  large = await TestGitRepository.create()
   await importHistory(large, 1, MODULE_MB)
   origin.serveGit('acme/long', { path: long.path })
   origin.serveGit('acme/dumb', { path: long.path, style: 'dumb' })
@@ -47,7 +47,7 @@ beforeAll(async () => {
     origin.publishModule({
       module: `acme/${name}/aws`,
       version: '1.0.0',
-      location: `git::https://${HOST}/git/acme/${name}.git?ref=v1`,
+      location: `git::https://${REGISTRY_HOST}/git/acme/${name}.git?ref=v1`,
     })
 })
 afterAll(async () => {
@@ -70,7 +70,7 @@ describe.skipIf(!ready)('large modules', () => {
 
   test('a module above the size limit is rejected and leaves no files', async () => {
     await using mirror = await spawnMirror({ origin, config: { archives: { maxArchiveSize: '5MB' } } })
-    const response = await askModule(mirror, 'acme/dumb/aws', '1.0.0')
+    const response = await requestModuleDownload(mirror, 'acme/dumb/aws', '1.0.0')
     expect([response.status, response.json().code], response.body.toString()).toEqual([502, 'UPSTREAM_TOO_LARGE'])
     expect(response.json().error).toMatch(/registry\.example\.test sends more than the limit of 5000000 bytes/)
     expect((await readdir(join(mirror.dataDir, 'tmp'))).filter((name) => name.startsWith('work-'))).toEqual([])
@@ -120,7 +120,7 @@ describe.skipIf(!ready)('large modules', () => {
 })
 
 /** Adds one commit for each megabyte, then a commit with a file of `lastMb` and the tag `v1`. */
-async function importHistory(repository: GitRepository, megabytes: number, lastMb = 0): Promise<void> {
+async function importHistory(repository: TestGitRepository, megabytes: number, lastMb = 0): Promise<void> {
   const child = spawn('git', ['-c', 'core.compression=0', 'fast-import', '--quiet', '--depth=0'], {
     cwd: repository.path,
     stdio: ['pipe', 'inherit', 'inherit'],
@@ -146,7 +146,7 @@ async function importHistory(repository: GitRepository, megabytes: number, lastM
 
 /** Waits until a module is cached. Returns the path of its archive. */
 async function untilCached(mirror: SpawnedMirror, module: string): Promise<string> {
-  return locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0').path
+  return parseServedLocation(await requestModuleDownload(mirror, module, '1.0.0'), module, '1.0.0').path
 }
 
 /** The highest memory use of the process since the last call (proc_pid_status(5)), in megabytes. */

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { askModule, fetchModule, locationOf } from '../../../fixtures/module-client.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles, parseServedLocation, requestModuleDownload } from '../../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
 
@@ -17,21 +17,21 @@ let count = 0
 
 beforeAll(async () => {
   opened = new AsyncDisposableStack()
-  origin = opened.use(await startOrigin({ tokens: { [HOST]: 'origin-token' } }))
+  origin = opened.use(await startOrigin({ tokens: { [REGISTRY_HOST]: 'origin-token' } }))
   mirror = opened.use(
     await startMirror({
       origin,
       config: {
         upstream: { retries: 0 },
-        origins: { [HOST]: { token: 'origin-token' } },
+        origins: { [REGISTRY_HOST]: { token: 'origin-token' } },
         log: { format: 'json', level: 'trace' },
       },
     }),
   )
-  await using directory = await SourceFolder.create(FILES)
+  await using directory = await TempSourceDirectory.create(FILES)
   archive = directory.run('tar', '-cz', 'main.tf', 'modules')
   for (const path of ['/files/net.tgz', '/files/net', '/files//net.tgz'])
-    origin.page(HOST, path, fileReply(bufferBody(archive), 'archive'))
+    origin.page(REGISTRY_HOST, path, fileReply(bufferBody(archive), 'archive'))
 })
 afterAll(() => opened.disposeAsync())
 beforeEach(() => origin.reset())
@@ -46,14 +46,14 @@ function publish(location: string, fields?: Record<string, unknown>): string {
 }
 
 function page(path: string, content: string, headers: Record<string, string> = {}): void {
-  origin.page(HOST, path, {
+  origin.page(REGISTRY_HOST, path, {
     status: 200,
     headers: { 'content-type': 'text/html', ...headers },
     body: bufferBody(content),
   })
 }
 
-const url = (rest: string): string => `https://${HOST}/${rest}`
+const url = (rest: string): string => `https://${REGISTRY_HOST}/${rest}`
 /** The requests below `/files`, with their `Authorization`. */
 const fileRequests = (): [string, string | undefined][] =>
   origin.requests.filter(({ kind }) => kind === 'other').map((request) => [request.url, request.headers.authorization])
@@ -61,7 +61,7 @@ const fileRequests = (): [string, string | undefined][] =>
 describe('module download locations', () => {
   test('the mirror follows a module URL that redirects with X-Terraform-Get', async () => {
     page('/module', '', { 'x-terraform-get': './files/net.tgz' })
-    expect(await fetchModule(mirror, publish(url('module')), '1.0.0')).toEqual(FILES)
+    expect(await fetchModuleFiles(mirror, publish(url('module')), '1.0.0')).toEqual(FILES)
     expect(fileRequests().map(([path]) => path)).toEqual(['/module?terraform-get=1', '/files/net.tgz'])
   })
 
@@ -69,31 +69,31 @@ describe('module download locations', () => {
     const link = url('files/net.tgz//modules?token=a&amp;b=1')
     page('/page', `<html><head><meta charset="utf-8"><META content="${link}" name="terraform-get" /></head></html>`)
     const module = publish(url('page//a?x=1'))
-    const { subdirectory } = locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
+    const { subdirectory } = parseServedLocation(await requestModuleDownload(mirror, module, '1.0.0'), module, '1.0.0')
     expect(subdirectory).toBe('modules/a')
     expect(fileRequests().map(([path]) => path)).toEqual(['/page?x=1&terraform-get=1', '/files/net.tgz?token=a&b=1'])
   })
 
   test('an X-Terraform-Get redirect loop is rejected', async () => {
     page('/circle', '', { 'x-terraform-get': url('circle') })
-    const response = await askModule(mirror, publish(url('circle')), '1.0.0')
+    const response = await requestModuleDownload(mirror, publish(url('circle')), '1.0.0')
     expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
     expect(fileRequests().length).toBeLessThan(15)
   })
 
   test('a module archive URL without a file extension is served, although clients would reject it', async () => {
-    expect(await fetchModule(mirror, publish(url('files/net')), '1.0.0')).toEqual(FILES)
+    expect(await fetchModuleFiles(mirror, publish(url('files/net')), '1.0.0')).toEqual(FILES)
   })
 
   test('the fragment of a module URL is not sent to the origin', async () => {
-    expect(await fetchModule(mirror, publish(url('files/net.tgz?x=1#readme')), '1.0.0')).toEqual(FILES)
+    expect(await fetchModuleFiles(mirror, publish(url('files/net.tgz?x=1#readme')), '1.0.0')).toEqual(FILES)
     expect(fileRequests().map(([path]) => path)).toEqual(['/files/net.tgz?x=1'])
   })
 
   test('credentials in a module URL are sent only with that download, and are not logged', async () => {
-    const module = publish(`https://me:planted%21@${HOST}/files/net.tgz`)
-    expect(await fetchModule(mirror, module, '1.0.0')).toEqual(FILES)
-    expect(await fetchModule(mirror, publish(url('files/net.tgz')), '1.0.0')).toEqual(FILES)
+    const module = publish(`https://me:planted%21@${REGISTRY_HOST}/files/net.tgz`)
+    expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual(FILES)
+    expect(await fetchModuleFiles(mirror, publish(url('files/net.tgz')), '1.0.0')).toEqual(FILES)
     expect(fileRequests()).toEqual([
       ['/files/net.tgz', `Basic ${btoa('me:planted!')}`],
       ['/files/net.tgz', 'Bearer origin-token'],
@@ -107,13 +107,13 @@ describe('module download locations', () => {
     const other = '0'.repeat(64)
     for (const list of [hex, `${other}  other.tgz\n${hex} *net.tgz\n`, `SHA256 (net.tgz) = ${hex}\n`]) {
       page('/files/sums', list)
-      expect(await fetchModule(mirror, publish(location('files/sums')), '1.0.0')).toEqual(FILES)
+      expect(await fetchModuleFiles(mirror, publish(location('files/sums')), '1.0.0')).toEqual(FILES)
     }
     page('/files/sums', `${other}  ./net.tgz`)
-    const wrong = await askModule(mirror, publish(location('files/sums')), '1.0.0')
+    const wrong = await requestModuleDownload(mirror, publish(location('files/sums')), '1.0.0')
     expect([wrong.status, wrong.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
     page('/files/sums', `${hex}  other.tgz`)
-    const absent = await askModule(mirror, publish(location('files/sums')), '1.0.0')
+    const absent = await requestModuleDownload(mirror, publish(location('files/sums')), '1.0.0')
     expect([absent.status, absent.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
     expect(absent.json().error).toContain('no checksum of net.tgz')
   })
@@ -123,18 +123,18 @@ describe('module download locations', () => {
     origin.page('cdn.example.test', '/files/net', fileReply(bufferBody(archive), 'archive'))
     await using permissiveMirror = await startMirror({
       origin,
-      config: { origins: { [HOST]: { token: 'origin-token', allowPrivateAddresses: true } } },
+      config: { origins: { [REGISTRY_HOST]: { token: 'origin-token', allowPrivateAddresses: true } } },
     })
     for (const sendsToken of [true, false]) {
       origin.reset()
       const module = publish(elsewhere, { use_registry_credentials: sendsToken })
-      expect(await fetchModule(permissiveMirror, module, '1.0.0')).toEqual(FILES)
+      expect(await fetchModuleFiles(permissiveMirror, module, '1.0.0')).toEqual(FILES)
       expect(fileRequests()).toEqual([
         ['/at/cdn.example.test/files/net', sendsToken ? 'Bearer origin-token' : undefined],
       ])
     }
     const literal = publish('/files//net.tgz?archive=none&checksum=1', { use_registry_credentials: false })
-    expect(await fetchModule(permissiveMirror, literal, '1.0.0')).toEqual(FILES)
+    expect(await fetchModuleFiles(permissiveMirror, literal, '1.0.0')).toEqual(FILES)
     expect(fileRequests().at(-1)?.[0]).toBe('/files//net.tgz?archive=none&checksum=1')
   })
 
@@ -143,10 +143,10 @@ describe('module download locations', () => {
 info = zipfile.ZipInfo('x'); info.filename = 'modules\\\\a\\\\main.tf'
 with zipfile.ZipFile('net.zip', 'w') as zip:
     zip.writestr('main.tf', '# root\\n'); zip.writestr(info, '# a\\n')`
-    await using directory = await SourceFolder.create({ 'make.py': script })
+    await using directory = await TempSourceDirectory.create({ 'make.py': script })
     directory.run('python3', 'make.py')
-    origin.page(HOST, '/files/net.zip', fileReply(bufferBody(directory.run('cat', 'net.zip')), 'zip'))
-    expect(await fetchModule(mirror, publish(url('files/net.zip')), '1.0.0')).toEqual(FILES)
+    origin.page(REGISTRY_HOST, '/files/net.zip', fileReply(bufferBody(directory.run('cat', 'net.zip')), 'zip'))
+    expect(await fetchModuleFiles(mirror, publish(url('files/net.zip')), '1.0.0')).toEqual(FILES)
   })
 })
 
@@ -154,7 +154,7 @@ test('a module version list may exceed the size limit for provider version lists
   const module = publish('./unused.zip')
   const body = JSON.stringify({ modules: [{ versions: [{ version: '1.0.0', readme: 'x'.repeat(6_000_000) }] }] })
   const fault = origin.fault({ kind: 'module-versions', module }, { body })
-  const response = await mirror.request(`/v1/modules/${HOST}/${module}/versions`)
+  const response = await mirror.request(`/v1/modules/${REGISTRY_HOST}/${module}/versions`)
   expect(response.json()).toMatchObject({ modules: [{ versions: [{ version: '1.0.0' }] }] })
   expect(fault.hitCount).toBe(1)
 })

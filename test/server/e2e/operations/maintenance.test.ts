@@ -2,11 +2,11 @@ import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
-import { sha256, waitForH1 } from '../../../fixtures/cached-archive.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { sha256, waitForH1Record } from '../../../fixtures/cached-archive.ts'
 import { spawnMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { digestsIn, digestsOf } from '../../../fixtures/release-digests.ts'
+import { fetchServedDigests, getOriginDigests } from '../../../fixtures/release-digests.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const HOST = 'registry.example.test'
@@ -30,24 +30,24 @@ describe('refresh, verify and purge', () => {
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const request = { address: NAME, version: '1.0.0' }
 
-    const rejected = await askAdmin(mirror, '/refresh', { method: 'POST', body: request })
+    const rejected = await requestAdmin(mirror, '/refresh', { method: 'POST', body: request })
     expect(rejected.status).toBe(409)
     expect(JSON.stringify(rejected.json)).toContain(first.package('linux_amd64').sha256)
     expect(JSON.stringify(rejected.json)).toContain(second.package('linux_amd64').sha256)
-    expect(await digestsIn(mirror)).toEqual(digestsOf(first))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(first))
 
-    const explained = await askAdmin(mirror, `/explain?address=${NAME}&version=1.0.0`)
+    const explained = await requestAdmin(mirror, `/explain?address=${NAME}&version=1.0.0`)
     expect(explained.json.summary).toContain('its origin now offers different content')
 
-    const replaced = await askAdmin(mirror, '/refresh', { method: 'POST', body: { ...request, accept: true } })
+    const replaced = await requestAdmin(mirror, '/refresh', { method: 'POST', body: { ...request, accept: true } })
     expect(replaced).toMatchObject({ status: 200, json: { outcome: 'replaced', version: '1.0.0' } })
-    expect(await digestsIn(mirror)).toEqual(digestsOf(second))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(second))
     for (const platform of ['linux_amd64', 'darwin_arm64']) {
       const archive = await mirror.archive('acme/widget', '1.0.0', platform)
       expect(sha256(archive.body)).toBe(second.package(platform).sha256)
     }
     await mirror.restart()
-    expect(await digestsIn(mirror)).toEqual(digestsOf(second))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(second))
   })
 
   test('a crash while a release is replaced leaves either the old or the new files, never a mix', {
@@ -58,7 +58,7 @@ describe('refresh, verify and purge', () => {
     for (const platform of ['linux_amd64', 'darwin_arm64']) await mirror.archive('acme/widget', '1.0.0', platform)
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const signed = origin.count('signature')
-    const request = askAdmin(mirror, '/refresh', {
+    const request = requestAdmin(mirror, '/refresh', {
       method: 'POST',
       body: { address: NAME, version: '1.0.0', accept: true },
     }).catch(() => undefined)
@@ -66,8 +66,8 @@ describe('refresh, verify and purge', () => {
     await mirror.kill()
     await request
     await mirror.start()
-    const served = await digestsIn(mirror)
-    const current = [first, second].find((release) => isDeepStrictEqual(digestsOf(release), served))
+    const served = await fetchServedDigests(mirror)
+    const current = [first, second].find((release) => isDeepStrictEqual(getOriginDigests(release), served))
     expect(current).toBeDefined()
     for (const platform of ['linux_amd64', 'darwin_arm64']) {
       const archive = await mirror.archive('acme/widget', '1.0.0', platform)
@@ -82,12 +82,12 @@ describe('refresh, verify and purge', () => {
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     const { sha256: digest, body } = release.package('linux_amd64')
     const path = join(mirror.dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest)
-    await waitForH1(mirror, digest)
+    await waitForH1Record(mirror, digest)
     await rm(path)
     await writeFile(path, Buffer.alloc(body.size))
-    const { json: job } = await askAdmin(mirror, '/verify', { method: 'POST', body: {} })
-    await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
-    const { items } = (await askAdmin(mirror, `/jobs/${job.id}`)).json
+    const { json: job } = await requestAdmin(mirror, '/verify', { method: 'POST', body: {} })
+    await expect.poll(async () => (await requestAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
+    const { items } = (await requestAdmin(mirror, `/jobs/${job.id}`)).json
     expect(items).toContainEqual(
       expect.objectContaining({
         item: `${NAME} 1.0.0 linux_amd64`,
@@ -97,7 +97,7 @@ describe('refresh, verify and purge', () => {
     )
     expect(sha256(await readFile(path))).toBe(digest)
 
-    const purged = await askAdmin(mirror, `/packages/${NAME}/1.0.0`, { method: 'DELETE' })
+    const purged = await requestAdmin(mirror, `/packages/${NAME}/1.0.0`, { method: 'DELETE' })
     expect(purged.json).toMatchObject({ removed: [`${NAME} 1.0.0 linux_amd64`], bytes: body.size })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).headers['terramirror-cache']).toBe('miss')
   })

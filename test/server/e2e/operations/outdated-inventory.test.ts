@@ -1,8 +1,8 @@
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type LocalMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { type InProcessTestMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
 
@@ -11,12 +11,12 @@ import { runCommand } from '../../../fixtures/run-command.ts'
  * inventory in the background, and commands must give correct results before that has finished.
  */
 
-const WIDGET = `${HOST}/acme/widget`
+const WIDGET = `${REGISTRY_HOST}/acme/widget`
 const PLATFORM = 'linux_amd64'
 
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 let outdated: Buffer
 
 beforeAll(async () => {
@@ -28,7 +28,7 @@ beforeAll(async () => {
   outdated = await readFile(join(mirror.dataDir, 'inventory.ndjson'))
   await mirror.archive('acme/widget', '1.0.0', PLATFORM)
   // More records keep the comparison busy until the command arrives.
-  const providers = join(mirror.dataDir, 'records', 'providers', HOST, 'acme')
+  const providers = join(mirror.dataDir, 'records', 'providers', REGISTRY_HOST, 'acme')
   for (let n = 0; n < 150; n++) await cp(join(providers, 'first'), join(providers, `other${n}`), { recursive: true })
 })
 afterAll(() => opened.disposeAsync())

@@ -1,20 +1,20 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
-import { requestMirror } from '../../../../src/doctor/mirror-request.ts'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { sendProbeRequest } from '../../../../src/doctor/mirror-request.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { fetchModule } from '../../../fixtures/module-client.ts'
-import { DEFAULT_HOSTS, startOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import type { Publication } from '../../../fixtures/origin/release.ts'
+import { fetchModuleFiles } from '../../../fixtures/module-client.ts'
+import { DEFAULT_ORIGIN_HOSTS, startOrigin } from '../../../fixtures/origin/origin.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import type { PublishProviderOptions } from '../../../fixtures/origin/release.ts'
 import { bufferBody } from '../../../fixtures/origin/reply.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
-import { operate } from '../../fleet/fleet-client.ts'
+import { expectAdminSuccess } from '../../fleet/fleet-client.ts'
 
 const PROVIDER = 'acme/widget'
 const LINUX = 'linux_amd64'
-const PURGE = `DELETE /packages/${DEFAULT_HOSTS[0]}/${PROVIDER}`
+const PURGE = `DELETE /packages/${DEFAULT_ORIGIN_HOSTS[0]}/${PROVIDER}`
 const DAY = 86_400_000
 
 /** Starts a mirror that prefetches every 100 ms, and from which a client has installed version 1.0.0 (400 kB). */
@@ -24,7 +24,7 @@ async function startPrefetchingMirror(configure: (keyId: string) => Record<strin
   const clock = new TestClock()
   const config = { prefetch: { every: '100ms' }, upstream: { retries: 0 }, ...configure(origin.key.keyId) }
   const mirror = opened.use(await startMirror({ origin, config, now: clock.now }))
-  const publish = (version: string, more: Partial<Publication> = {}) =>
+  const publish = (version: string, more: Partial<PublishProviderOptions> = {}) =>
     origin.publish({ provider: PROVIDER, version, platforms: [LINUX, 'darwin_arm64'], archiveBytes: 400_000, ...more })
   const install = (version: string) => mirror.archive(PROVIDER, version, LINUX)
   const checks = (): number => mirror.logText.split('checked for versions to prefetch').length
@@ -32,10 +32,10 @@ async function startPrefetchingMirror(configure: (keyId: string) => Record<strin
   const cachedAfterCheck = async (): Promise<string[]> => {
     const before = checks()
     await expect.poll(checks).toBeGreaterThan(before + 1)
-    const { items } = (await askAdmin(mirror, '/packages')).json
+    const { items } = (await requestAdmin(mirror, '/packages')).json
     return items.map(({ item }: { item: string }) => item.replace(/^\S+ /, '').replace(` ${LINUX}`, ''))
   }
-  const figures = async () => (await askAdmin(mirror, '/stats')).json.prefetch
+  const figures = async () => (await requestAdmin(mirror, '/stats')).json.prefetch
   await publish('1.0.0', { signedAt: new Date(Date.now() - 10 * DAY) })
   expect((await install('1.0.0')).status).toBe(200)
   return Object.assign(opened.move(), { origin, mirror, clock, publish, install, cachedAfterCheck, figures })
@@ -57,8 +57,8 @@ test('a download by doctor does not count as a use of a prefetched archive', asy
   await testbed.publish('1.1.0')
   await testbed.cachedAfterCheck()
   const url = new URL(testbed.mirror.archivePath(PROVIDER, '1.1.0', LINUX), testbed.mirror.url)
-  expect((await requestMirror(url, {}, signal)).status).toBe(200)
-  expect((await requestMirror(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
+  expect((await sendProbeRequest(url, {}, signal)).status).toBe(200)
+  expect((await sendProbeRequest(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
   expect(await testbed.figures()).toMatchObject({ fetched: 1, used: 0 })
 })
 
@@ -89,7 +89,7 @@ test('a prefetch that was cached just before a crash is counted once', async () 
   await using testbed = await startPrefetchingMirror(() => ({ prefetch: { every: '1h' } }))
   await testbed.publish('1.1.0')
   await testbed.install('1.1.0')
-  const running = `${DEFAULT_HOSTS[0]}/${PROVIDER} 1.1.0 ${LINUX}`
+  const running = `${DEFAULT_ORIGIN_HOSTS[0]}/${PROVIDER} 1.1.0 ${LINUX}`
   const state = JSON.stringify({ format: 1, fetched: 0, used: 0, unused: [], running })
   await mkdir(`${testbed.mirror.dataDir}/state/records`, { recursive: true })
   await writeFile(`${testbed.mirror.dataDir}/state/records/prefetch.json`, state)
@@ -131,18 +131,18 @@ test('a new version of a module is prefetched too', async () => {
   await using testbed = await startPrefetchingMirror()
   const { origin, mirror } = testbed
   const module = 'acme/net/aws'
-  const location = `https://${DEFAULT_HOSTS[0]}/net.zip`
-  origin.page(DEFAULT_HOSTS[0], '/net.zip', {
+  const location = `https://${DEFAULT_ORIGIN_HOSTS[0]}/net.zip`
+  origin.page(DEFAULT_ORIGIN_HOSTS[0], '/net.zip', {
     status: 200,
     headers: {},
     body: bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from('# net\n') }))),
   })
   origin.publishModule({ module, version: '1.0.0', location })
-  await fetchModule(mirror, module, '1.0.0')
+  await fetchModuleFiles(mirror, module, '1.0.0')
   origin.publishModule({ module, version: '1.1.0', location })
   await expect.poll(testbed.figures).toMatchObject({ fetched: 1, used: 0 })
   origin.fault({}, { status: 503 })
-  await fetchModule(mirror, module, '1.1.0')
+  await fetchModuleFiles(mirror, module, '1.1.0')
   expect(await testbed.figures()).toMatchObject({ fetched: 1, used: 1 })
 })
 
@@ -151,7 +151,7 @@ test.each([{ prefetch: undefined }, { prefetch: {}, mode: 'sealed' }])(
   async (config) => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin, config })
-    expect((await askAdmin(mirror, '/stats')).json).not.toHaveProperty('prefetch')
+    expect((await requestAdmin(mirror, '/stats')).json).not.toHaveProperty('prefetch')
   },
 )
 
@@ -250,7 +250,7 @@ describe('prefetch after a purge', () => {
     await testbed.publish('1.1.0')
     await testbed.install('1.1.0')
     await testbed.cachedAfterCheck()
-    await operate(testbed.mirror, `${PURGE}/1.1.0?forget=true`)
+    await expectAdminSuccess(testbed.mirror, `${PURGE}/1.1.0?forget=true`)
     await testbed.mirror.restart()
     expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0'])
     testbed.clock.advance(31 * DAY)
@@ -265,7 +265,7 @@ describe('prefetch after a purge', () => {
     for (const version of ['1.1.0', '2.0.0']) await testbed.publish(version)
     outage.clear()
     await expect.poll(() => slow.hitCount).toBe(1)
-    await operate(testbed.mirror, `${PURGE}?forget=true`)
+    await expectAdminSuccess(testbed.mirror, `${PURGE}?forget=true`)
     expect(await testbed.cachedAfterCheck()).not.toContain('2.0.0')
   })
 
@@ -274,7 +274,7 @@ describe('prefetch after a purge', () => {
     await testbed.publish('1.1.0')
     await testbed.cachedAfterCheck()
     expect((await testbed.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
-    await operate(testbed.mirror, `${PURGE}/1.1.0`)
+    await expectAdminSuccess(testbed.mirror, `${PURGE}/1.1.0`)
     expect(await testbed.figures()).toMatchObject({ used: 1 })
   })
 })
@@ -292,7 +292,7 @@ describe('prefetch with policies', () => {
   test('a release from a signer that the policy does not allow is not prefetched', async () => {
     await using testbed = await startPrefetchingMirror((keyId) => ({ policy: { signers: { '*/acme/*': [keyId] } } }))
     await testbed.publish('1.1.0')
-    await testbed.publish('2.0.0', { key: await createOriginKey() })
+    await testbed.publish('2.0.0', { key: await createOriginSigningKey() })
     expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
     expect(testbed.origin.count('archive')).toBe(2)
   })

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
-import { type CommandRun, runCommand } from '../../../fixtures/run-command.ts'
+import { type CommandResult, runCommand } from '../../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 /**
@@ -15,7 +15,7 @@ import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../
  */
 
 const PLATFORM = CURRENT_PLATFORM
-const WIDGET = `${HOST}/acme/widget`
+const WIDGET = `${REGISTRY_HOST}/acme/widget`
 const FILE = `${WIDGET}/terraform-provider-widget_1.0.0_${PLATFORM}.zip`
 const ITEM = `${WIDGET} 1.0.0 ${PLATFORM}`
 
@@ -39,7 +39,7 @@ beforeAll(async () => {
 })
 afterAll(() => opened.disposeAsync())
 
-function run({ adminUrl, dataDir }: TestMirror, ...args: string[]): Promise<CommandRun> {
+function run({ adminUrl, dataDir }: TestMirror, ...args: string[]): Promise<CommandResult> {
   const state = join(dataDir, 'state')
   const secrets = ['--token-file', join(state, 'admin-token'), '--ca-file', join(state, 'tls/ca.pem')]
   return runCommand([...args, '--server', adminUrl, ...secrets])

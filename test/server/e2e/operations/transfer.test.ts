@@ -8,26 +8,26 @@ import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import type { ImportedItem } from '../../../../src/admin-api/transfer.ts'
-import { Release as ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
-import type { DirectoryEntry } from '../../../../src/server/store/directory-entry.ts'
-import { packDirectory, unpackDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
-import { readToken, targetOf } from '../../../fixtures/admin-client.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { blobFile } from '../../../fixtures/cached-archive.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
-import { type MirrorOptions, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { createModuleWorkspace, fetchModule, init } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
+import type { ExportEntry } from '../../../../src/server/store/directory-entry.ts'
+import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/directory-archive.ts'
+import { getAdminEndpoint, readAdminToken } from '../../../fixtures/admin-client.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { getBlobFilePath } from '../../../fixtures/cached-archive.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { startMirror, type TestMirror, type TestMirrorOptions } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { createModuleWorkspace, expectInitSucceeds, fetchModuleFiles } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { JsonDocument, Release } from '../../../fixtures/origin/release.ts'
+import type { JsonResponseBody, TestProviderRelease } from '../../../fixtures/origin/release.ts'
 import { publishSampleModules, type SampleModule } from '../../../fixtures/origin/sample-modules.ts'
-import { type CommandRun, runCommand } from '../../../fixtures/run-command.ts'
+import { type CommandResult, runCommand } from '../../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 /** One mirror exports its cache, and a mirror that cannot reach any origin imports it. */
 
-const WIDGET = `${HOST}/acme/widget`
+const WIDGET = `${REGISTRY_HOST}/acme/widget`
 const ITEM = `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`
 const SECRET = 'signed-link-secret'
 const WHEN_LISTED = { verification: { signatures: 'whenListed' } }
@@ -35,7 +35,7 @@ const WHEN_LISTED = { verification: { signatures: 'whenListed' } }
 let opened: AsyncDisposableStack
 let directory: string
 let origin: TestOrigin
-let widget: Release
+let widget: TestProviderRelease
 let modules: readonly SampleModule[]
 let online: TestMirror
 /** Everything that `online` has cached. */
@@ -48,18 +48,20 @@ beforeAll(async () => {
   widget = await origin.publish({ provider: 'acme/widget', version: '1.0.0', document: signLinks })
   await origin.publish({ provider: 'acme/gadget', version: '2.0.0' })
   modules = await publishSampleModules(origin, opened)
-  online = opened.use(await startMirror({ origin, config: { origins: { [HOST]: { allowPrivateAddresses: true } } } }))
+  online = opened.use(
+    await startMirror({ origin, config: { origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } } } }),
+  )
   for (const provider of ['acme/widget', 'acme/gadget']) {
     const version = provider === 'acme/widget' ? '1.0.0' : '2.0.0'
     expect((await online.archive(provider, version, CURRENT_PLATFORM)).status).toBe(200)
   }
-  for (const { module, version } of modules) await fetchModule(online, module, version)
+  for (const { module, version } of modules) await fetchModuleFiles(online, module, version)
   file = join(directory, 'all.tar')
   expect(await run(online, 'export', file)).toMatchObject({ code: 0, stdout: expect.stringContaining('SHA-256') })
 })
 afterAll(() => opened.disposeAsync())
 
-const signLinks = (document: JsonDocument): JsonDocument => ({
+const signLinks = (document: JsonResponseBody): JsonResponseBody => ({
   ...document,
   download_url: `${document.download_url}?signature=${SECRET}`,
   shasums_url: `${document.shasums_url}?signature=${SECRET}`,
@@ -68,13 +70,13 @@ const signLinks = (document: JsonDocument): JsonDocument => ({
 })
 
 /** Runs a command against the admin API of a mirror. */
-function run({ adminUrl, dataDir }: TestMirror, ...args: string[]): Promise<CommandRun> {
+function run({ adminUrl, dataDir }: TestMirror, ...args: string[]): Promise<CommandResult> {
   const state = join(dataDir, 'state')
   const secrets = ['--token-file', join(state, 'admin-token'), '--ca-file', join(state, 'tls/ca.pem')]
   return runCommand([...args, '--server', adminUrl, ...secrets])
 }
 
-function startSealed(more: MirrorOptions['config'] = {}): Promise<TestMirror> {
+function startSealed(more: TestMirrorOptions['config'] = {}): Promise<TestMirror> {
   return startMirror({ origin, config: { mode: 'sealed', ...more } })
 }
 
@@ -85,12 +87,12 @@ async function importInto(mirror: TestMirror, from = file): Promise<Record<strin
   return Object.fromEntries(items.map(({ item, outcome, code }) => [item, code ?? outcome]))
 }
 
-type Entries = ((DirectoryEntry & { kind: 'record' }) | { kind: 'blob'; digest: string; bytes: Buffer })[]
+type Entries = ((ExportEntry & { kind: 'record' }) | { kind: 'blob'; digest: string; bytes: Buffer })[]
 
 /** Writes a modified copy of an export, and returns its path. */
 async function tamperWithExport(change: (entries: Entries) => Entries, from = file): Promise<string> {
   const entries: Entries = []
-  for await (const entry of unpackDirectory(createReadStream(from))) {
+  for await (const entry of unpackExportArchive(createReadStream(from))) {
     if (entry.kind === 'record') entries.push(entry)
     else entries.push({ ...entry, bytes: Buffer.concat(await Array.fromAsync(entry.bytes)) })
   }
@@ -98,7 +100,7 @@ async function tamperWithExport(change: (entries: Entries) => Entries, from = fi
   const next = change(entries).map((entry) =>
     entry.kind === 'record' ? entry : { ...entry, size: entry.bytes.length, bytes: [entry.bytes] },
   )
-  await writeFile(path, packDirectory(Readable.from(next)))
+  await writeFile(path, packExportArchive(Readable.from(next)))
   return path
 }
 
@@ -140,13 +142,13 @@ describe('an export', () => {
       const requestsBefore = origin.requests.length
       const calls = modules.map(({ module, version }) => [
         module.split('/')[1],
-        { source: `${HOST}/${module}`, version },
+        { source: `${REGISTRY_HOST}/${module}`, version },
       ])
       await using workspace = await createModuleWorkspace(sealed, Object.fromEntries(calls))
-      const required = { widget: { source: WIDGET }, gadget: { source: `${HOST}/acme/gadget` } }
+      const required = { widget: { source: WIDGET }, gadget: { source: `${REGISTRY_HOST}/acme/gadget` } }
       const providers = JSON.stringify({ terraform: { required_providers: required } })
       await writeFile(join(workspace.dir, 'providers.tf.json'), providers)
-      await init(workspace, sealed)
+      await expectInitSucceeds(workspace, sealed)
       expect(await workspace.installed()).toHaveLength(2)
       expect(origin.requests).toHaveLength(requestsBefore)
     },
@@ -171,7 +173,7 @@ describe('an export', () => {
       config: { mode: 'sealed' },
     })
     expect((await sealed.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
-    for (const { module, version } of modules) await fetchModule(sealed, module, version)
+    for (const { module, version } of modules) await fetchModuleFiles(sealed, module, version)
   })
 
   test('an export contains no secrets from signed download URLs', async () => {
@@ -180,9 +182,16 @@ describe('an export', () => {
   })
 
   test('export selects items by name, pin set or age', async () => {
-    await run(online, 'pin', 'set', 'release', `${HOST}/acme/gadget 2.0.0`, `${HOST}/acme/absent 1.0.0`)
+    await run(
+      online,
+      'pin',
+      'set',
+      'release',
+      `${REGISTRY_HOST}/acme/gadget 2.0.0`,
+      `${REGISTRY_HOST}/acme/absent 1.0.0`,
+    )
     const { stderr } = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'release')
-    expect(stderr.match(/\S+ \S+ is left out/g)).toEqual([`${HOST}/acme/absent 1.0.0 is left out`])
+    expect(stderr.match(/\S+ \S+ is left out/g)).toEqual([`${REGISTRY_HOST}/acme/absent 1.0.0 is left out`])
     const count = async (...args: string[]) => {
       const { code, stdout, stderr } = await run(online, 'export', join(directory, 'part.tar'), ...args, '--json')
       expect(code, stderr).toBe(0)
@@ -192,7 +201,7 @@ describe('an export', () => {
     expect(await count('acme/widget')).toBe(1)
     expect(await count('--pins', 'release')).toBe(1)
     const setAt = new Date().toISOString()
-    await run(online, 'pin', 'set', 'later', `${HOST}/acme/gadget 2.0.0`)
+    await run(online, 'pin', 'set', 'later', `${REGISTRY_HOST}/acme/gadget 2.0.0`)
     const recent = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'later', '--since', setAt)
     expect(recent.stderr).toContain('--since leaves out 1 pinned item')
     expect(await count('--since', '1h')).toBe(2 + modules.length)
@@ -216,7 +225,7 @@ describe('an export', () => {
     const exportOf = (...args: string[]) => run(mirror, 'export', join(directory, 'alike.tar'), ...args)
     expect((await exportOf('acme/alike', '1.2.1')).stdout).toContain('exported 2 items')
     expect((await exportOf('acme/alike', '1.2.1', 'linux_arm')).stdout).toContain('exported 1 item')
-    expect((await exportOf(`${HOST}/acme/alike`, '1.2.')).stdout).toContain('exported 6 items')
+    expect((await exportOf(`${REGISTRY_HOST}/acme/alike`, '1.2.')).stdout).toContain('exported 6 items')
     expect((await exportOf('acme/alike', 'acme/widget')).stderr).toContain('name one item')
   })
 
@@ -224,7 +233,7 @@ describe('an export', () => {
     await using mirror = await startMirror({ origin })
     await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)
     for (const bytes of [await widget.package(CURRENT_PLATFORM).bytes(), widget.sums]) {
-      await rm(blobFile(mirror, createHash('sha256').update(bytes).digest('hex')))
+      await rm(getBlobFilePath(mirror, createHash('sha256').update(bytes).digest('hex')))
     }
     const part = join(directory, 'restored.tar')
     expect(await run(mirror, 'export', part)).toMatchObject({ code: 0 })
@@ -235,7 +244,7 @@ describe('an export', () => {
   test('export writes no file and names the item if a sealed mirror has lost its archive', async () => {
     await using sealed = await startSealed()
     await importInto(sealed)
-    await rm(blobFile(sealed, widget.package(CURRENT_PLATFORM).sha256))
+    await rm(getBlobFilePath(sealed, widget.package(CURRENT_PLATFORM).sha256))
     const part = join(directory, 'lost.tar')
     const { code, stderr } = await run(sealed, 'export', part)
     expect([code, stderr]).toEqual([1, expect.stringContaining(ITEM)])
@@ -245,7 +254,7 @@ describe('an export', () => {
   test('an export that fails midway is aborted without leaving a file, and the mirror logs the reason', async () => {
     await using sealed = await startSealed()
     await importInto(sealed)
-    await rm(blobFile(sealed, createHash('sha256').update(widget.sums).digest('hex')))
+    await rm(getBlobFilePath(sealed, createHash('sha256').update(widget.sums).digest('hex')))
     const consoleError = vi.spyOn(console, 'error')
     const { code, stderr } = await run(sealed, 'export', join(directory, 'torn.tar'))
     expect([code, stderr]).toEqual([1, expect.stringContaining("check the mirror's log")])
@@ -254,22 +263,22 @@ describe('an export', () => {
     expect(consoleError).not.toHaveBeenCalled()
   })
 
-  test.skipIf(gitHttpBackend() === undefined)(
+  test.skipIf(findGitHttpBackend() === undefined)(
     'importing an older export does not roll back a module that follows a branch',
     async () => {
-      await using repository = await GitRepository.create()
+      await using repository = await TestGitRepository.create()
       const module = 'acme/branch/aws'
       origin.serveGit('acme/branch', repository)
-      const location = `git::https://${HOST}/git/acme/branch.git?ref=main`
+      const location = `git::https://${REGISTRY_HOST}/git/acme/branch.git?ref=main`
       origin.publishModule({ module, version: '1.0.0', location })
       const exports: string[] = []
       for (const content of ['# old', '# new']) {
         await repository.commit({ 'main.tf': content })
         await using mirror = await startMirror({
           origin,
-          config: { origins: { [HOST]: { allowPrivateAddresses: true } } },
+          config: { origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } } },
         })
-        await fetchModule(mirror, module, '1.0.0')
+        await fetchModuleFiles(mirror, module, '1.0.0')
         exports.push(join(directory, `branch-${exports.length}.tar`))
         expect(await run(mirror, 'export', exports.at(-1) ?? '')).toMatchObject({ code: 0 })
       }
@@ -303,7 +312,7 @@ describe('an export', () => {
 })
 
 describe('verification on import', () => {
-  const OTHER_ITEM = `${HOST}/acme/gadget 2.0.0 ${CURRENT_PLATFORM}`
+  const OTHER_ITEM = `${REGISTRY_HOST}/acme/gadget 2.0.0 ${CURRENT_PLATFORM}`
 
   test('import rejects a tampered archive and accepts the other items', async () => {
     const { sha256 } = widget.package(CURRENT_PLATFORM)
@@ -425,7 +434,7 @@ describe('verification on import', () => {
 
   test('import rejects a module whose archive was replaced', async () => {
     const [{ module = '', version = '' } = {}] = modules
-    await using source = await SourceFolder.create({ 'main.tf': '# something else' })
+    await using source = await TempSourceDirectory.create({ 'main.tf': '# something else' })
     const bytes = source.run('tar', '-cz', 'main.tf')
     const path = await tamperWithExport((entries) => {
       const at = entries.findIndex((entry) => entry.kind === 'record' && entry.key.join('/').includes(module))
@@ -434,7 +443,9 @@ describe('verification on import', () => {
       })
     })
     await using sealed = await startSealed()
-    expect(await importInto(sealed, path)).toMatchObject({ [`${HOST}/${module} ${version}`]: 'CHECKSUM_MISMATCH' })
+    expect(await importInto(sealed, path)).toMatchObject({
+      [`${REGISTRY_HOST}/${module} ${version}`]: 'CHECKSUM_MISMATCH',
+    })
   })
 
   test('import rejects items from origins that are not allowed', async () => {
@@ -470,8 +481,8 @@ describe('verification on import', () => {
 
   test('an import that the client aborts is audited as an invalid request, and logs no error', async () => {
     await using sealed = await startSealed()
-    const { send, ...where } = targetOf(sealed)
-    const authorization = `Bearer ${await readToken(sealed)}`
+    const { send, ...where } = getAdminEndpoint(sealed)
+    const authorization = `Bearer ${await readAdminToken(sealed)}`
     const headers = { authorization, 'content-length': String((await stat(file)).size) }
     const request = send({ ...where, method: 'POST', path: '/admin/api/v1/import', agent: false, headers })
     request.on('error', () => undefined)

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { openDownload } from '../../../fixtures/download.ts'
-import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { RequestKind } from '../../../fixtures/origin/origin-request.ts'
+import type { OriginRequestKind } from '../../../fixtures/origin/origin-request.ts'
 
 const CLIENTS = 50
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
@@ -27,7 +27,7 @@ function sha256(bytes: Uint8Array): string {
 }
 
 /** The distinct combinations of status and body. */
-function distinct(responses: readonly Answer[]): string[] {
+function distinct(responses: readonly TestMirrorResponse[]): string[] {
   return [...new Set(responses.map(({ status, body }) => `${status} ${sha256(body)}`))]
 }
 
@@ -97,7 +97,7 @@ describe.each([
 })
 
 const RETRIES = 1
-const failures: [RequestKind, number, (mirror: TestMirror) => Promise<Answer>][] = [
+const failures: [OriginRequestKind, number, (mirror: TestMirror) => Promise<TestMirrorResponse>][] = [
   ['versions', 1, (mirror) => mirror.index('acme/widget')],
   ['download', 4, (mirror) => mirror.version('acme/widget', '1.0.0')],
   ['archive', 1, (mirror) => mirror.archive('acme/widget', '1.0.0', 'linux_arm64')],
@@ -222,7 +222,7 @@ test('a warm mirror correctly serves 200 concurrent clients with mixed requests'
   }
   origin.reset()
   const metadata = new Map<string, string>()
-  const assertSameMetadata = (name: string, { status, body }: Answer): void => {
+  const assertSameMetadata = (name: string, { status, body }: TestMirrorResponse): void => {
     expect(status, name).toBe(200)
     expect(body.toString(), name).toBe(metadata.get(name) ?? body.toString())
     metadata.set(name, body.toString())

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
@@ -53,7 +53,7 @@ describe('negative caching', () => {
     await expect(start).rejects.toMatchObject({ code: 'CONFIGURATION' })
   })
 
-  const outages: [string, Behaviour][] = [
+  const outages: [string, FaultBehavior][] = [
     ['401', { status: 401 }],
     ['403', { status: 403 }],
     ['500', { status: 500 }],

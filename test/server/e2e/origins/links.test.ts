@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { JsonDocument, Release } from '../../../fixtures/origin/release.ts'
+import type { JsonResponseBody, TestProviderRelease } from '../../../fixtures/origin/release.ts'
 
 const HOST = 'registry.example.test'
 const CDN = 'cdn.example.test'
@@ -26,7 +26,7 @@ function start(more: Record<string, unknown> = {}): Promise<TestMirror> {
   return startMirror({ origin, config: { origins: { [HOST]: { allowPrivateAddresses: true, ...more } } } })
 }
 
-async function expectInstallable(mirror: TestMirror, release: Release): Promise<void> {
+async function expectInstallable(mirror: TestMirror, release: TestProviderRelease): Promise<void> {
   expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {} } })
   const { archives } = (await mirror.version(provider, '1.0.0')).json()
   expect(Object.keys(archives)).toHaveLength(4)
@@ -38,7 +38,7 @@ async function expectInstallable(mirror: TestMirror, release: Release): Promise<
 }
 
 /** Makes the origin respond to `path` with JSON. */
-function stubJson(path: string, document: JsonDocument): void {
+function stubJson(path: string, document: JsonResponseBody): void {
   const body = JSON.stringify(document)
   origin.fault({ when: ({ url }) => url === path }, { status: 200, contentType: 'application/json', body })
 }
@@ -84,7 +84,7 @@ describe('service URLs in the discovery document', () => {
 })
 
 describe('links in download metadata', () => {
-  const shapes: [string, (document: JsonDocument) => JsonDocument][] = [
+  const shapes: [string, (document: JsonResponseBody) => JsonResponseBody][] = [
     [
       'that are relative to the metadata URL',
       (each) => ({ ...each, download_url: `../../../../../../..${String(each.download_url)}` }),
@@ -151,7 +151,7 @@ describe('links in download metadata', () => {
     ['the unspecified address', {}, () => `https://${origin.address.replace('127.0.0.1', '0.0.0.0')}/x.zip`],
   ]
   test.each(outOfBounds)('a download link to %s is rejected before any request is sent', async (_what, rules, link) => {
-    const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: link() })
+    const document = (each: JsonResponseBody): JsonResponseBody => ({ ...each, download_url: link() })
     await origin.publish({ provider, version: '1.0.0', document })
     await using mirror = await start(rules)
     const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')

@@ -2,50 +2,55 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { createLog } from '../../../../src/base/log.ts'
-import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
-import { findCachedPackage } from '../../../../src/doctor/cached-package.ts'
-import { readConfigurationDirectory } from '../../../../src/operator/warm/configuration-directory.ts'
-import { MAKER_KEYS } from '../../../../src/terraform/verify/maker-keys.ts'
-import { Laptop } from '../../../client/laptop.ts'
-import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
-import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { CURRENT_PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
+import { findAnyCachedPackage } from '../../../../src/doctor/cached-package.ts'
+import { scanDirectoryForWarm } from '../../../../src/operator/warm/configuration-directory.ts'
+import { VENDOR_SIGNING_KEYS } from '../../../../src/terraform/verify/maker-keys.ts'
+import { TestLaptop } from '../../../client/laptop.ts'
+import { readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import { type PublishedRelease, type ReleaseSite, SITES, startReleaseSite } from '../../../fixtures/release-site.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import {
+  type ProgramReleasePaths,
+  RELEASE_SITE_PATHS,
+  startReleaseSite,
+  type TestReleaseSite,
+} from '../../../fixtures/release-site.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
-import { tokenEntry, tokenOf } from '../../access/two-teams.ts'
-import { signIn } from '../../ui/console-client.ts'
-import { visit } from '../../ui/visit.ts'
+import { createTokenConfig, getTestToken } from '../../access/two-teams.ts'
+import { signInToConsole } from '../../ui/console-client.ts'
+import { fetchHtmlPage } from '../../ui/visit.ts'
 
 const TERRAFORM = 'releases.hashicorp.com/hashicorp/terraform'
 const KEY = '/releases/www.hashicorp.com/.well-known/pgp-key.txt'
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let site: ReleaseSite
-let mirror: LocalMirror
-let laptop: Laptop
-let terraform: PublishedRelease
-let terragrunt: PublishedRelease
+let site: TestReleaseSite
+let mirror: InProcessTestMirror
+let laptop: TestLaptop
+let terraform: ProgramReleasePaths
+let terragrunt: ProgramReleasePaths
 
 const start = (config: Record<string, unknown> = {}) =>
   startMirror({ origin, config: { programs: site.programs, upstream: { retries: 0 }, ...config } })
-const as = (name: string) => ({ headers: { authorization: `Bearer ${tokenOf(name)}` } })
+const as = (name: string) => ({ headers: { authorization: `Bearer ${getTestToken(name)}` } })
 
 /** The versions that tfenv would find on the page. */
-async function listed(at: TestMirror, path = SITES.terraform): Promise<string[]> {
+async function listed(at: TestMirror, path = RELEASE_SITE_PATHS.terraform): Promise<string[]> {
   const page = (await at.request(path)).body.toString()
   return [...new Set(page.match(/\d+\.\d+\.\d+(?:-(?:rc|beta|alpha|oci)-?\d*)?/g))]
 }
 
 async function operate(at: TestMirror, ...args: string[]) {
   const caFile = join(at.dataDir, 'trust', 'ca.pem')
-  return await runCommand([...args, '--server', at.adminUrl, '--token', await readToken(at), '--ca-file', caFile])
+  return await runCommand([...args, '--server', at.adminUrl, '--token', await readAdminToken(at), '--ca-file', caFile])
 }
 
 beforeAll(async () => {
   origin = opened.use(await startOrigin())
   site = opened.use(await startReleaseSite())
-  laptop = opened.use(await Laptop.create())
+  laptop = opened.use(await TestLaptop.create())
   await site.publish('terraform', '1.10.0', { signedAt: new Date() })
   await site.publish('terraform', '1.11.0-rc1')
   await site.publish('terraform', '1.5.7')
@@ -68,7 +73,9 @@ describe('the mirrored vendor release sites', () => {
     expect((await mirror.request(terraform.archive)).headers['content-type']).toBe('application/zip')
     expect((await mirror.request(terragrunt.archive)).headers['content-type']).toBe('application/octet-stream')
     expect((await mirror.request(`${terraform.sums}.72D7468F.sig`)).body).toEqual(site.files.get(terraform.signature))
-    expect((await mirror.request(`${SITES.terragrunt}v1.0.6/terragrunt_windows_amd64.exe`)).status).toBe(200)
+    expect((await mirror.request(`${RELEASE_SITE_PATHS.terragrunt}v1.0.6/terragrunt_windows_amd64.exe`)).status).toBe(
+      200,
+    )
     expect((await mirror.request(`${terragrunt.archive}.zip`)).json().code).toBe('INVALID_ADDRESS')
     expect((await operate(mirror, 'usage', 'terragrunt')).stdout).toContain('terragrunt 1.0.6')
     expect(mirror.logText).not.toContain('has no h1')
@@ -76,19 +83,21 @@ describe('the mirrored vendor release sites', () => {
 
   test('program versions are listed newest first, with links that work with and without a trailing slash', async () => {
     expect(await listed(mirror)).toEqual(['1.11.0-rc1', '1.10.0', '1.9.8', '1.5.7'])
-    for (const path of [SITES.tofu, SITES.tofu.slice(0, -1)]) {
+    for (const path of [RELEASE_SITE_PATHS.tofu, RELEASE_SITE_PATHS.tofu.slice(0, -1)]) {
       const [, link = ''] = /href="(.*?)"/.exec((await mirror.request(path)).body.toString()) ?? []
-      expect(new URL(link, `https://m${path}`).pathname).toBe(`${SITES.tofu}v1.8.0/`)
+      expect(new URL(link, `https://m${path}`).pathname).toBe(`${RELEASE_SITE_PATHS.tofu}v1.8.0/`)
     }
-    expect((await mirror.request(`${SITES.tofu}v1.8.0/`)).body.toString()).toContain('"tofu_1.8.0_windows_amd64.zip"')
+    expect((await mirror.request(`${RELEASE_SITE_PATHS.tofu}v1.8.0/`)).body.toString()).toContain(
+      '"tofu_1.8.0_windows_amd64.zip"',
+    )
   })
 
   test('index.json has the format that hc-install needs, and cosign files are served unchanged', async () => {
-    const index = await mirror.request(`${SITES.terraform}1.9.8/index.json`)
+    const index = await mirror.request(`${RELEASE_SITE_PATHS.terraform}1.9.8/index.json`)
     expect(index.headers['content-type']).toBe('application/json')
     expect(index.json()).toMatchObject({ version: '1.9.8', shasums_signature: 'terraform_1.9.8_SHA256SUMS.sig' })
     expect(index.json().builds[0].url).toBe(terraform.archive.replace('/releases/', 'https://'))
-    const sums = `${SITES.tofu}v1.8.0/tofu_1.8.0_SHA256SUMS`
+    const sums = `${RELEASE_SITE_PATHS.tofu}v1.8.0/tofu_1.8.0_SHA256SUMS`
     site.files.set(`${sums}.pem`, Buffer.from('a certificate'))
     expect((await mirror.request(`${sums}.pem`)).body.toString()).toBe('a certificate')
     expect((await mirror.request(`${sums}.sig`)).status).toBe(404)
@@ -97,7 +106,9 @@ describe('the mirrored vendor release sites', () => {
   test('an outage returns 502, a missing program version 404, and an exact version needs no version list', async () => {
     await using down = await startReleaseSite()
     const { archive } = await down.publish('terraform', '1.9.8')
-    down.files.set(SITES.terraform, 503).set(`${SITES.terraform}1.9.9/terraform_1.9.9_SHA256SUMS`, 503)
+    down.files
+      .set(RELEASE_SITE_PATHS.terraform, 503)
+      .set(`${RELEASE_SITE_PATHS.terraform}1.9.9/terraform_1.9.9_SHA256SUMS`, 503)
     await using other = await start({ programs: down.programs })
     const paths = ['1.9.8', '1.9.9', '1.9.10'].map((version) => archive.replaceAll('1.9.8', version))
     expect(await Promise.all(paths.map(async (path) => (await other.request(path)).status))).toEqual([200, 502, 404])
@@ -106,7 +117,7 @@ describe('the mirrored vendor release sites', () => {
 
   test('program downloads are disabled until they are configured, and a reload can enable them', async () => {
     await using other = await startMirror({ origin })
-    for (const path of [terraform.sums, SITES.terraform, KEY])
+    for (const path of [terraform.sums, RELEASE_SITE_PATHS.terraform, KEY])
       expect((await other.request(path)).json().error).toContain('can add "programs: {}"')
     expect((await other.request('/v1/client')).json()).not.toHaveProperty('programs')
     await other.reload({ programs: site.programs })
@@ -115,8 +126,8 @@ describe('the mirrored vendor release sites', () => {
 })
 
 describe('a forgery at the release site', () => {
-  const other = () => createOriginKey()
-  test.each<[string, string, string, (release: PublishedRelease, version: string) => unknown]>([
+  const other = () => createOriginSigningKey()
+  test.each<[string, string, string, (release: ProgramReleasePaths, version: string) => unknown]>([
     ['a forged archive', '2.0.1', 'CHECKSUM_MISMATCH', ({ archive }) => site.files.set(archive, Buffer.from('forged'))],
     [
       'modified checksums',
@@ -150,7 +161,7 @@ describe('a forgery at the release site', () => {
 
   test('if the vendor re-signs a changed release, the error shows the command that accepts the change', async () => {
     const { archive } = await site.publish('tofu', '2.1.0')
-    await mirror.request(archive.replace(PLATFORM, 'windows_amd64'))
+    await mirror.request(archive.replace(CURRENT_PLATFORM, 'windows_amd64'))
     await site.publish('tofu', '2.1.0', { executable: Buffer.from('signed again') })
     const [, command = ''] =
       /"terramirror (.* --accept)"/.exec(String((await mirror.request(archive)).json().error)) ?? []
@@ -164,26 +175,30 @@ describe('the separation of programs and providers', () => {
     await mirror.request(terraform.archive)
     const paths = [
       `/providers/${TERRAFORM}/index.json`,
-      `/providers/${TERRAFORM}/1.9.8/${PLATFORM}/x.zip`,
+      `/providers/${TERRAFORM}/1.9.8/${CURRENT_PLATFORM}/x.zip`,
       `/v1/providers/${TERRAFORM}/versions`,
       `/v1/modules/${TERRAFORM}/aws/versions`,
     ]
     for (const path of paths) expect((await mirror.request(path)).json().code).toBe('ORIGIN_NOT_ALLOWED')
     const profile = (await mirror.request('/v1/client')).json()
     expect(profile).toMatchObject({ origins: origin.hosts, programs: ['terraform', 'tofu', 'terragrunt'] })
-    expect((await visit(mirror, '/browse/providers')).text).not.toContain('hashicorp/terraform')
+    expect((await fetchHtmlPage(mirror, '/browse/providers')).text).not.toContain('hashicorp/terraform')
     expect((await mirror.request(`/browse/providers/${TERRAFORM}`)).status).toBe(404)
-    expect((await visit(mirror, '/browse/programs')).text).toMatch(/hashicorp\/terraform.*1\.9\.8.*Test Releases/s)
-    expect((await visit(mirror, `/browse/programs/${TERRAFORM}`)).text).toContain('terramirror install terraform@1.9.8')
-    const { open } = await signIn(mirror, await readToken(mirror))
+    expect((await fetchHtmlPage(mirror, '/browse/programs')).text).toMatch(
+      /hashicorp\/terraform.*1\.9\.8.*Test Releases/s,
+    )
+    expect((await fetchHtmlPage(mirror, `/browse/programs/${TERRAFORM}`)).text).toContain(
+      'terramirror install terraform@1.9.8',
+    )
+    const { open } = await signInToConsole(mirror, await readAdminToken(mirror))
     expect((await open('item?q=terraform')).text).toMatch(/1\.9\.8.*Purge/s)
-    expect((await visit(mirror, '/')).text).toContain(`${mirror.url}releases/releases.hashicorp.com`)
+    expect((await fetchHtmlPage(mirror, '/')).text).toContain(`${mirror.url}releases/releases.hashicorp.com`)
   })
 
   test('programs have their own policy rules, and provider rules do not apply to them', async () => {
     const tokens = {
-      a: tokenEntry('a', { policy: 'providers' }),
-      b: tokenEntry('b', { policy: 'programs', inPath: true }),
+      a: createTokenConfig('a', { policy: 'providers' }),
+      b: createTokenConfig('b', { policy: 'programs', inPath: true }),
     }
     await using other = await start({
       auth: { tokens },
@@ -193,14 +208,14 @@ describe('the separation of programs and providers', () => {
     const old = terraform.sums.replaceAll('1.9.8', '1.5.7')
     const statuses = (name: string) =>
       Promise.all(
-        [old, terraform.sums, terragrunt.archive, SITES.tofu].map(
+        [old, terraform.sums, terragrunt.archive, RELEASE_SITE_PATHS.tofu].map(
           async (path) => (await other.request(path, as(name))).status,
         ),
       )
     expect(await statuses('a')).toEqual([404, 404, 404, 404])
     expect(await statuses('b')).toEqual([200, 404, 200, 404])
     expect((await other.request('/v1/client', as('b'))).json().programs).toEqual(['terraform', 'terragrunt'])
-    const others = [old, `/t/${tokenOf('b')}${old}`, KEY]
+    const others = [old, `/t/${getTestToken('b')}${old}`, KEY]
     expect(await Promise.all(others.map(async (path) => (await other.request(path)).status))).toEqual([401, 200, 200])
     expect((await other.request(KEY)).body.toString()).toBe(site.key.asciiArmor)
   })
@@ -224,7 +239,7 @@ describe('operator commands for programs', () => {
     expect((await operate(other, 'verify', 'terraform')).stdout).toMatch(/done.*: \d intact;/)
     expect((await operate(other, 'explain', 'terraform', '1.9.8')).stdout).toContain(site.key.keyId)
     await operate(other, 'purge', 'terraform', '--yes')
-    const cached = async () => (await askAdmin(other, '/packages')).json.items.length
+    const cached = async () => (await requestAdmin(other, '/packages')).json.items.length
     expect(await cached()).toBe(4)
     await operate(other, 'pin', 'delete', 'tools')
     await operate(other, 'purge', 'terraform', '--yes')
@@ -242,20 +257,20 @@ describe('operator commands for programs', () => {
         '[env]\nTOKEN = "a-secret"\n[tools]\nterraform = "1.9"\nopentofu = "1.8"\nterragrunt = "system"\n',
       'live/app/.tool-versions': 'nodejs 24.0.0\nterragrunt 1.0.6\nterraform 0.0.1\n',
     })
-    const args = ['warm', join(repository, 'live'), '--platform', PLATFORM]
+    const args = ['warm', join(repository, 'live'), '--platform', CURRENT_PLATFORM]
     const { code, stdout } = await operate(mirror, ...args)
     expect(code).toBe(0)
     for (const text of [
-      `${TERRAFORM} 1.5.7 ${PLATFORM}`,
+      `${TERRAFORM} 1.5.7 ${CURRENT_PLATFORM}`,
       'terragrunt 1.0.6',
       '"latest:^1.8" is not an exact',
       'app/.tool-versions:3',
       '.config/mise.toml:6',
-      `${TERRAFORM} 1.9.8 ${PLATFORM}`,
-      `tofu 1.8.0 ${PLATFORM}`,
+      `${TERRAFORM} 1.9.8 ${CURRENT_PLATFORM}`,
+      `tofu 1.8.0 ${CURRENT_PLATFORM}`,
     ])
       expect(stdout).toContain(text)
-    const sent = await readConfigurationDirectory(repository, { environment: {}, recursive: true, exclude: [] })
+    const sent = await scanDirectoryForWarm(repository, { environment: {}, recursive: true, exclude: [] })
     expect(JSON.stringify(sent)).not.toContain('a-secret')
     await using without = await startMirror({ origin })
     expect(await operate(without, ...args, '--strict')).toMatchObject({ code: 0 })
@@ -279,9 +294,9 @@ describe('operator commands for programs', () => {
   })
 
   test('a mirror without programs imports them with a warning, and serves them once they are configured', async () => {
-    const keys = { ...MAKER_KEYS }
-    onTestFinished(() => void Object.assign(MAKER_KEYS, keys))
-    Object.assign(MAKER_KEYS, { terraform: site.key.asciiArmor })
+    const keys = { ...VENDOR_SIGNING_KEYS }
+    onTestFinished(() => void Object.assign(VENDOR_SIGNING_KEYS, keys))
+    Object.assign(VENDOR_SIGNING_KEYS, { terraform: site.key.asciiArmor })
     await mirror.request(terraform.archive)
     const file = join(laptop.root, 'unrequested.tar')
     await operate(mirror, 'export', file, 'terraform', '1.9.8')
@@ -310,5 +325,5 @@ test('doctor does not pick a cached program as its sample provider', async () =>
   await using other = await start()
   expect((await other.request(terraform.archive)).status).toBe(200)
   const log = createLog({ level: 'silent', format: 'json' }, { write: () => undefined })
-  expect(await findCachedPackage(other.dataDir, log)).toBeUndefined()
+  expect(await findAnyCachedPackage(other.dataDir, log)).toBeUndefined()
 })

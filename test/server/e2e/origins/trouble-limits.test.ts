@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { versionsIn, warm } from '../../../fixtures/status-answers.ts'
+import { cacheProviderArchive, fetchListedVersions } from '../../../fixtures/status-answers.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const HOST = 'registry.example.test'
@@ -37,7 +37,7 @@ function warningsOf(mirror: TestMirror): string {
 describe("an origin's rate limit", () => {
   test('until Retry-After has passed, cached items are served, others get 503, and the origin is not contacted', async () => {
     await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     clock.advance(10 * MINUTE)
     const limit = origin.fault({}, { status: 429, headers: { 'retry-after': '60' } })
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('stale')
@@ -55,7 +55,7 @@ describe("an origin's rate limit", () => {
         expect(Number(response.headers['retry-after'])).toBeGreaterThan(0)
         expect(Number(response.headers['retry-after'])).toBeLessThanOrEqual(3)
       }
-      expect(await versionsIn(mirror)).toContain('1.0.0')
+      expect(await fetchListedVersions(mirror)).toContain('1.0.0')
       expect((await mirror.version('acme/widget', '1.0.0')).status).toBe(200)
       expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
     }
@@ -93,7 +93,7 @@ describe("an origin's rate limit", () => {
       { status: 429, headers: { 'retry-after': 'Fri, 31 Dec 2100 23:59:59 GMT' } },
     ],
     ['403 with Retry-After', 'versions', { status: 403, headers: { 'retry-after': '60' } }],
-  ] as [string, 'discovery' | 'versions', Behaviour][])(
+  ] as [string, 'discovery' | 'versions', FaultBehavior][])(
     'a %s returns 503 and pauses requests to the origin',
     async (_situation, kind, behavior) => {
       await using mirror = await startMirror({ origin, now: clock.now })
@@ -163,8 +163,8 @@ describe.concurrent('waiting out a rate limit', () => {
     await using mirror = await startMirror({ origin })
     const limit = origin.fault({ kind: 'versions', times: 1 }, { status: 429, headers: { 'retry-after': '10' } })
     const body = { providers: [{ source: `${HOST}/acme/widget`, version: '1.0.0' }], platforms: ['linux_amd64'] }
-    const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
-    await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
+    const { json: job } = await requestAdmin(mirror, '/warm', { method: 'POST', body })
+    await expect.poll(async () => (await requestAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
     expect(limit.hitCount).toBe(1)
   })
 })
@@ -185,10 +185,10 @@ describe('an origin that blocks the mirror', () => {
     'the mirror keeps serving a known host whose service discovery starts to return %i',
     async (status) => {
       await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
-      await warm(mirror)
+      await cacheProviderArchive(mirror)
       clock.advance(2 * DAY)
       origin.fault({ kind: 'discovery' }, { status })
-      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
       expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
       // The cached service URLs still work, so uncached versions are served too.
       expect((await mirror.version('acme/widget', '1.1.0')).status).toBe(200)
@@ -196,16 +196,16 @@ describe('an origin that blocks the mirror', () => {
       // They also survive a restart.
       await mirror.restart()
       clock.advance(2 * DAY)
-      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
     },
   )
 
   test('cached providers are still served if the origin returns 404 for everything', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     clock.advance(2 * DAY)
     origin.fault({}, { status: 404 })
-    expect(await versionsIn(mirror)).toContain('1.0.0')
+    expect(await fetchListedVersions(mirror)).toContain('1.0.0')
     expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
   })

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { versionsIn, warm } from '../../../fixtures/status-answers.ts'
+import { cacheProviderArchive, fetchListedVersions } from '../../../fixtures/status-answers.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const HOST = 'registry.example.test'
@@ -22,7 +22,7 @@ beforeEach(async () => {
 afterEach(() => origin[Symbol.asyncDispose]())
 
 describe('an origin outage', () => {
-  const outages: [string, Behaviour | 'stopped', number][] = [
+  const outages: [string, FaultBehavior | 'stopped', number][] = [
     ['refuses connections', 'stopped', 502],
     ['returns 500', { status: 500 }, 502],
     ['breaks connections', { drop: true }, 502],
@@ -32,7 +32,7 @@ describe('an origin outage', () => {
     'cached providers are served for days and across a restart while the origin %s',
     async (_situation, outage, uncachedStatus) => {
       await using mirror = await startMirror({ origin, now: clock.now, config: { upstream: { retries: 1 } } })
-      await warm(mirror)
+      await cacheProviderArchive(mirror)
       clock.advance(3 * DAY)
       if (outage === 'stopped') await origin.stop()
       else origin.fault({}, outage)
@@ -60,20 +60,20 @@ describe('an origin outage', () => {
 
   test('the version list is current again after the origin recovers', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     clock.advance(10 * MINUTE)
     await origin.stop()
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('stale')
     await origin.publish({ provider: 'acme/widget', version: '1.2.0' })
     await origin.start()
     clock.advance(MINUTE)
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0', '1.2.0'])
+    expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0', '1.2.0'])
     expect((await mirror.version('acme/widget', '1.2.0')).status).toBe(200)
   })
 
   test('if only the archive host is down, metadata stays current and uncached archives return 502', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     clock.advance(10 * MINUTE)
     origin.fault({ kind: 'archive' }, { status: 503 })
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('miss')
@@ -89,7 +89,7 @@ describe('a web page instead of JSON from the origin', () => {
     ['versions', { contentType: 'text/html; charset=utf-8', body: '{ Welcome }' }],
     ['discovery', { contentType: 'text/html', body: '<html>Sign in</html>' }],
     ['discovery', { contentType: 'text/plain', body: '{"providers.v1":"/v1/providers/"}' }],
-  ] as ['versions' | 'discovery', Behaviour][])(
+  ] as ['versions' | 'discovery', FaultBehavior][])(
     'a non-JSON %s response returns 502, logs the URL and content type, and is not cached',
     async (kind, behavior) => {
       await using mirror = await startMirror({ origin, config: INFO })
@@ -104,16 +104,16 @@ describe('a web page instead of JSON from the origin', () => {
       expect(JSON.stringify(warning)).toContain(url)
       expect(JSON.stringify(warning)).toContain(mediaType)
       page.clear()
-      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
     },
   )
 
   test('a web page from the origin never replaces cached metadata', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     clock.advance(10 * MINUTE)
     origin.fault({ kind: ['versions', 'download'] }, { contentType: 'text/html', body: '<html/>' })
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+    expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
     expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
   })
 })

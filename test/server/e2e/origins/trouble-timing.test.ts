@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Answer, startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 
 const PLATFORMS = [
@@ -9,7 +9,7 @@ const PLATFORMS = [
 ]
 
 /** The client's deadline ended the wait, not the much longer limit of the request to the origin. */
-function expectDeadline(response: Answer, origin: TestOrigin): void {
+function expectDeadline(response: TestMirrorResponse, origin: TestOrigin): void {
   expect(response.status).toBe(504)
   expect(response.json()).toMatchObject({ code: 'UPSTREAM_TIMEOUT', request_id: expect.any(String) })
   expect(origin.inFlight).toBeGreaterThan(0)

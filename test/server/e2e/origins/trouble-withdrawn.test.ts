@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { versionsIn, warm } from '../../../fixtures/status-answers.ts'
+import { cacheProviderArchive, fetchListedVersions } from '../../../fixtures/status-answers.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const MINUTE = 60_000
@@ -22,7 +22,7 @@ describe('a version that the origin lists but cannot deliver', () => {
     'if the checksums return %i, an uncached version gets 502 and a cached version is still served',
     async (status) => {
       await using mirror = await startMirror({ origin, now: clock.now })
-      await warm(mirror)
+      await cacheProviderArchive(mirror)
       clock.advance(10 * MINUTE)
       origin.fault({ kind: ['sums', 'signature', 'archive'] }, { status })
       const uncached = await mirror.version('acme/widget', '1.1.0')
@@ -33,7 +33,7 @@ describe('a version that the origin lists but cannot deliver', () => {
       )
       expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
       expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
     },
   )
 })
@@ -41,15 +41,15 @@ describe('a version that the origin lists but cannot deliver', () => {
 describe('a version that the origin has withdrawn', () => {
   test('a withdrawn version stays listed and served only if its archive is cached', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     await mirror.version('acme/widget', '1.1.0')
     origin.withdraw('acme/widget', '1.0.0')
     origin.withdraw('acme/widget', '1.1.0')
     await origin.publish({ provider: 'acme/widget', version: '1.2.0' })
     clock.advance(10 * MINUTE)
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.2.0'])
+    expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.2.0'])
     await mirror.restart()
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.2.0'])
+    expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.2.0'])
     expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
     expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).status).toBe(404)
@@ -57,7 +57,7 @@ describe('a version that the origin has withdrawn', () => {
 
   test('the cached versions of a withdrawn provider are still served, with a stale version list', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
+    await cacheProviderArchive(mirror)
     origin.withdraw('acme/widget')
     clock.advance(10 * MINUTE)
     const index = await mirror.index('acme/widget')

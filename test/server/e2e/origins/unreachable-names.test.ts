@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { KNOWN_HOSTS } from '../../../fixtures/silent-resolver.ts'
+import { RESOLVABLE_HOSTS } from '../../../fixtures/silent-resolver.ts'
 import { prefers } from '../../../prerequisites.ts'
 
 /** Makes `unshare` run a script with only loopback, and with its own mounts so that it can replace system files. */
@@ -18,7 +18,7 @@ const permitted = prefers(
 
 test.skipIf(!permitted)('hanging DNS lookups for some origins do not block other origins', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'resolver-'))
-  await writeFile(join(directory, 'hosts'), `127.0.0.1 localhost ${KNOWN_HOSTS.join(' ')}\n`)
+  await writeFile(join(directory, 'hosts'), `127.0.0.1 localhost ${RESOLVABLE_HOSTS.join(' ')}\n`)
   await writeFile(join(directory, 'resolv.conf'), 'nameserver 127.0.0.1\noptions timeout:30\n')
   const script = `
     ip link set lo up
@@ -34,5 +34,5 @@ test.skipIf(!permitted)('hanging DNS lookups for some origins do not block other
     program,
   ])
   await rm(directory, { recursive: true })
-  expect(JSON.parse(stdout)).toEqual(KNOWN_HOSTS.map(() => 200))
+  expect(JSON.parse(stdout)).toEqual(RESOLVABLE_HOSTS.map(() => 200))
 })

@@ -5,10 +5,10 @@ import { expect, test, vi } from 'vitest'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM } from '../../../fixtures/terraform-cli.ts'
-import { makeTempFolder } from '../../store/temp-folder.ts'
+import { createTempDirectory } from '../../store/temp-folder.ts'
 
 test('the mirror serves from a volume that rejects chmod, and warns that its state is not private', async () => {
-  await using temp = await makeTempFolder()
+  await using temp = await createTempDirectory()
   const records = join(temp.path, 'data/state/records')
   await fs.mkdir(records, { recursive: true })
   await fs.chmod(records, 0o777)

@@ -1,13 +1,13 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
-import { operate } from '../../../fixtures/git-stage.ts'
-import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import { runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { JsonDocument } from '../../../fixtures/origin/release.ts'
+import type { JsonResponseBody } from '../../../fixtures/origin/release.ts'
 import { bufferBody } from '../../../fixtures/origin/reply.ts'
 
 const HOST = 'registry.example.test'
@@ -42,8 +42,8 @@ function startTracing(more: Record<string, unknown> = {}): Promise<TestMirror> {
 }
 
 /** Requests all routes with both Bearer and Basic client credentials. */
-async function requestAllRoutes(mirror: TestMirror, address = provider): Promise<Answer[]> {
-  const responses: Answer[] = []
+async function requestAllRoutes(mirror: TestMirror, address = provider): Promise<TestMirrorResponse[]> {
+  const responses: TestMirrorResponse[] = []
   for (const authorization of [`Bearer ${CLIENT_TOKEN}`, `Basic ${btoa(`user:${CLIENT_TOKEN}`)}`]) {
     const options = { headers: { authorization, cookie: `session=${CLIENT_TOKEN}` } }
     responses.push(await mirror.index(address, options))
@@ -54,7 +54,7 @@ async function requestAllRoutes(mirror: TestMirror, address = provider): Promise
 }
 
 /** Checks the log, the metrics and the responses. */
-async function expectNoSecret(mirror: TestMirror, responses: readonly Answer[]): Promise<void> {
+async function expectNoSecret(mirror: TestMirror, responses: readonly TestMirrorResponse[]): Promise<void> {
   const countLogged = () => mirror.logLines.filter(({ msg }) => msg === 'request').length
   await expect.poll(countLogged).toBeGreaterThanOrEqual(responses.length)
   const metrics = await mirror.metrics()
@@ -65,7 +65,7 @@ async function expectNoSecret(mirror: TestMirror, responses: readonly Answer[]):
   }
 }
 
-const signLinks = (document: JsonDocument): JsonDocument => ({
+const signLinks = (document: JsonResponseBody): JsonResponseBody => ({
   ...document,
   download_url: `${document.download_url}${SIGNED_QUERY}`,
   shasums_url: `${document.shasums_url}${SIGNED_QUERY}`,
@@ -130,7 +130,7 @@ describe("the origin's token", () => {
   )
 
   test("the origin's token is not sent with a download link to another host", async () => {
-    const document = (each: JsonDocument): JsonDocument => ({
+    const document = (each: JsonResponseBody): JsonResponseBody => ({
       ...each,
       download_url: `${origin.url(HOST)}${String(each.download_url).slice(1)}${SIGNED_QUERY}`,
     })
@@ -149,7 +149,7 @@ describe("the origin's token", () => {
   ])(
     'with credentials configured for %s, a link to 127.0.0.1 is requested with Authorization: %s',
     async (name, expected) => {
-      const document = (each: JsonDocument): JsonDocument => ({
+      const document = (each: JsonResponseBody): JsonResponseBody => ({
         ...each,
         download_url: `${origin.url(OTHER)}${String(each.download_url).slice(1)}`,
       })
@@ -181,7 +181,7 @@ describe('an origin that echoes credentials', () => {
   )
 
   test('a user name and password that a host echoes are redacted', async () => {
-    const document = (each: JsonDocument): JsonDocument => ({
+    const document = (each: JsonResponseBody): JsonResponseBody => ({
       ...each,
       download_url: `${origin.url(OTHER)}${String(each.download_url).slice(1)}`,
     })
@@ -197,7 +197,7 @@ describe('an origin that echoes credentials', () => {
 })
 
 describe('signed download URLs', () => {
-  const faultCases: [string, Behaviour][] = [
+  const faultCases: [string, FaultBehavior][] = [
     ['works', {}],
     ['is 403', { status: 403 }],
     ['is 500', { status: 500 }],
@@ -251,7 +251,7 @@ describe('signed download URLs', () => {
     'a secret in the path of an archive URL is not revealed if its download %s',
     async (_situation, behavior) => {
       const secret = 'dmF1bHQ6djE6cGxhplantedU2VjcmV0'
-      const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: `/v1/object/${secret}` })
+      const document = (each: JsonResponseBody): JsonResponseBody => ({ ...each, download_url: `/v1/object/${secret}` })
       const release = await origin.publish({ provider, version: '1.0.0', document })
       origin.page(HOST, `/v1/object/${secret}`, {
         status: 200,
@@ -262,7 +262,7 @@ describe('signed download URLs', () => {
       const responses = await requestAllRoutes(mirror)
       expect(origin.requests.some(({ url }) => url.includes(secret))).toBe(true)
       await expectNoSecret(mirror, responses)
-      const { json, text } = await askAdmin(mirror, `/packages?q=${provider}`)
+      const { json, text } = await requestAdmin(mirror, `/packages?q=${provider}`)
       expect(text).not.toContain('planted')
       expect(json.items).toHaveLength(responses[2]?.status === 200 ? 1 : 0)
       for (const { archiveUrl } of json.items) expect(archiveUrl).toBe(`https://${HOST}/v1/object/…`)
@@ -275,7 +275,7 @@ describe('signed download URLs', () => {
     ['an unsupported scheme', `s3::https://planted:planted@bucket/x.zip${SIGNED_QUERY}`],
     ['a malformed host', 'https://planted:planted@[planted/x.zip'],
   ])('a download URL with %s is rejected without being revealed', async (_what, url) => {
-    const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: url })
+    const document = (each: JsonResponseBody): JsonResponseBody => ({ ...each, download_url: url })
     await origin.publish({ provider, version: '1.0.0', document })
     const responses = await requestAllRoutes(mirror)
     expect(responses[2]?.status).toBe(502)
@@ -303,12 +303,12 @@ describe('secrets in requests to the mirror', () => {
   ])('the password in the malformed address %s is not revealed', async (address) => {
     const configuration = { 'main.tf': `module "net" {\n  source = "${address}"\n}\n` }
     const results = [
-      await askAdmin(mirror, '/verify', { method: 'POST', body: { prefix: address } }),
-      await askAdmin(mirror, `/export?prefix=${encodeURIComponent(address)}`),
-      await askAdmin(mirror, '/warm?wait=true', { method: 'POST', body: { configuration } }),
-      await operate(mirror, 'explain', address),
-      await operate(mirror, 'verify', address),
-      await operate(mirror, 'export', join(mirror.directory, 'none.tar'), address),
+      await requestAdmin(mirror, '/verify', { method: 'POST', body: { prefix: address } }),
+      await requestAdmin(mirror, `/export?prefix=${encodeURIComponent(address)}`),
+      await requestAdmin(mirror, '/warm?wait=true', { method: 'POST', body: { configuration } }),
+      await runAdminCommand(mirror, 'explain', address),
+      await runAdminCommand(mirror, 'verify', address),
+      await runAdminCommand(mirror, 'export', join(mirror.directory, 'none.tar'), address),
       await readFile(join(mirror.dataDir, 'state', 'journals', 'audit.ndjson'), 'utf8'),
     ]
     expect(JSON.stringify([results, mirror.logText]).match(/.{0,80}planted-/g)).toBeNull()
@@ -318,13 +318,13 @@ describe('secrets in requests to the mirror', () => {
     const url = `https://planted:planted-password@${HOST}/acme/widget?token=planted-query`
     const bare = `planted-password@${HOST}/acme/widget`
     const responses = [
-      await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: url } }),
-      await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: bare } }),
-      await askAdmin(mirror, `/explain?address=${encodeURIComponent(url)}`),
-      await askAdmin(mirror, `/explain?address=planted:planted-password@${HOST}`),
-      await askAdmin(mirror, '/pins/ci', { method: 'PUT', body: { items: [url, bare] } }),
-      await askAdmin(mirror, '/warm', { method: 'POST', body: { providers: [{ source: url }, { source: bare }] } }),
-      await askAdmin(mirror, '/warm', { method: 'POST', body: { modules: [{ source: url }, { source: bare }] } }),
+      await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: url } }),
+      await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: bare } }),
+      await requestAdmin(mirror, `/explain?address=${encodeURIComponent(url)}`),
+      await requestAdmin(mirror, `/explain?address=planted:planted-password@${HOST}`),
+      await requestAdmin(mirror, '/pins/ci', { method: 'PUT', body: { items: [url, bare] } }),
+      await requestAdmin(mirror, '/warm', { method: 'POST', body: { providers: [{ source: url }, { source: bare }] } }),
+      await requestAdmin(mirror, '/warm', { method: 'POST', body: { modules: [{ source: url }, { source: bare }] } }),
     ]
     expect(responses.map(({ status }) => status)).toEqual(Array(7).fill(400))
     const audit = await readFile(join(mirror.dataDir, 'state', 'journals', 'audit.ndjson'), 'utf8')

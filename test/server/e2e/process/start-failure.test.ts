@@ -7,10 +7,10 @@ import { basename, dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { PROCESS_ENV, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
+import { MIRROR_PROCESS_ENV, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { prefers, runsAsRoot } from '../../../prerequisites.ts'
-import { MAIN } from '../../../programs.ts'
+import { PROGRAM_ENTRY_POINT } from '../../../programs.ts'
 
 /** Usually older than the version that the mirror needs. */
 const SYSTEM_NODE = '/usr/bin/node'
@@ -36,12 +36,16 @@ interface Run {
 /** Runs the command and waits for it to exit. */
 async function run(
   args: readonly string[],
-  { uid, node = process.execPath, program = MAIN }: { uid?: number; node?: string; program?: string } = {},
+  {
+    uid,
+    node = process.execPath,
+    program = PROGRAM_ENTRY_POINT,
+  }: { uid?: number; node?: string; program?: string } = {},
 ): Promise<Run> {
   const child = spawn(node, [program, ...args], {
     cwd: directory,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: PROCESS_ENV,
+    env: MIRROR_PROCESS_ENV,
     timeout: 30_000,
     ...(uid === undefined ? {} : { uid, gid: uid }),
   })
@@ -125,13 +129,17 @@ describe('data directory permissions', () => {
       execFileSync('chown', ['1234:65532', dataDir])
       await chmod(dataDir, 0o770)
       await writeConfig({ dataDir, listen: { port: 0, tls: 'auto' } })
-      const child = spawn(process.execPath, [MAIN, 'serve', '--config', join(directory, 'config.yaml')], {
-        cwd: directory,
-        stdio: ['ignore', 'pipe', 'pipe'],
-        env: PROCESS_ENV,
-        uid: 65_532,
-        gid: 65_532,
-      })
+      const child = spawn(
+        process.execPath,
+        [PROGRAM_ENTRY_POINT, 'serve', '--config', join(directory, 'config.yaml')],
+        {
+          cwd: directory,
+          stdio: ['ignore', 'pipe', 'pipe'],
+          env: MIRROR_PROCESS_ENV,
+          uid: 65_532,
+          gid: 65_532,
+        },
+      )
       const stderr = text(child.stderr)
       const ended = once(child, 'exit')
       const [notice] = await Promise.race([once(child.stdout, 'data'), ended.then(async () => [await stderr])])
@@ -244,9 +252,9 @@ test('a Node.js that is too old is reported in one line instead of a syntax erro
   skip(!prefers(`a Node.js older than 24 at ${SYSTEM_NODE}`, Number.parseInt(version ?? '', 10) < 24))
   // Copies the program away from any package that provides a newer Node.js.
   const program = join(directory, 'program')
-  await cp(dirname(MAIN), program, { recursive: true })
+  await cp(dirname(PROGRAM_ENTRY_POINT), program, { recursive: true })
   await writeFile(join(program, 'package.json'), '{ "type": "module" }')
-  const result = await run(['--version'], { node: SYSTEM_NODE, program: join(program, basename(MAIN)) })
+  const result = await run(['--version'], { node: SYSTEM_NODE, program: join(program, basename(PROGRAM_ENTRY_POINT)) })
   assertOneLine(result, `Node.js ${version} is too old; it needs 24 or newer`)
 })
 

@@ -1,16 +1,16 @@
 import { expect, test } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
-import { askArchive, publishArchive, waitForH1 } from '../../../fixtures/cached-archive.ts'
-import { FullDisk } from '../../../fixtures/full-disk.ts'
+import { publishTestArchive, requestTestArchive, waitForH1Record } from '../../../fixtures/cached-archive.ts'
+import { FullDiskSimulator } from '../../../fixtures/full-disk.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 
 test('the first client gets an archive before the mirror reads it again to compute its h1', async () => {
   await using origin = await startOrigin()
-  const { sha256 } = await publishArchive(origin)
+  const { sha256 } = await publishTestArchive(origin)
   const events: string[] = []
   const wrapBlobs = (blobs: BlobStore) => ({
-    ...new FullDisk('put').wrap(blobs),
+    ...new FullDiskSimulator('put').wrap(blobs),
     async open(digest: string) {
       const blob = await blobs.open(digest)
       if (blob === undefined || events.includes('hash')) return blob
@@ -24,7 +24,7 @@ test('the first client gets an archive before the mirror reads it again to compu
     },
   })
   await using mirror = await startMirror({ origin, wrapBlobs })
-  await askArchive(mirror)
-  await waitForH1(mirror, sha256)
+  await requestTestArchive(mirror)
+  await waitForH1Record(mirror, sha256)
   expect(events.join()).toMatch(/^(?:send,)+hash$/)
 })

@@ -1,15 +1,15 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type Ask, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { type MirrorRequestOptions, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { Release } from '../../../fixtures/origin/release.ts'
+import type { TestProviderRelease } from '../../../fixtures/origin/release.ts'
 
 const PLATFORM = 'linux_amd64'
 const ARCHIVE_BYTES = 700_000
 
 let origin: TestOrigin
 let mirror: TestMirror
-let release: Release
+let release: TestProviderRelease
 let bytes: Buffer
 let etag: string
 
@@ -207,7 +207,7 @@ describe('ranges of a cached archive', () => {
 describe('content encoding and media types', () => {
   const encodings = ['gzip', 'gzip, deflate, br, zstd', 'br;q=1.0, *;q=0.5', 'identity;q=0, gzip']
   test.each(encodings)('Accept-Encoding: %s gets the identity coding with an exact length', async (encoding) => {
-    const options: Ask = { headers: { 'accept-encoding': encoding } }
+    const options: MirrorRequestOptions = { headers: { 'accept-encoding': encoding } }
     const index = await mirror.index('acme/widget', options)
     const version = await mirror.version('acme/widget', '1.0.0', options)
     const archive = await mirror.archive('acme/widget', '1.0.0', PLATFORM, options)

@@ -8,7 +8,7 @@ import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.t
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { requires, runsAsRoot } from '../../../prerequisites.ts'
-import { codeBlocksIn } from '../../ui/page-text.ts'
+import { extractCodeBlocks } from '../../ui/page-text.ts'
 
 const BROWSER = { accept: 'text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;q=0.8' }
 const CLIENTS: Record<string, string>[] = [
@@ -221,7 +221,7 @@ describe('/docs/', () => {
 const missing = terraformAvailable() === undefined || !requires(SYSTEM_ROOTS, existsSync(SYSTEM_ROOTS))
 describe.skipIf(missing)("the setup page's script with the real terraform", () => {
   test('the CI script on the setup page installs a provider, with the certificate from /ca.pem', async () => {
-    const [block] = codeBlocksIn(await page()).filter(({ caption }) => caption === 'Shell, before Terraform runs')
+    const [block] = extractCodeBlocks(await page()).filter(({ caption }) => caption === 'Shell, before Terraform runs')
     const lines = block?.code.trimEnd().split('\n') ?? []
     expect(lines.pop()).toBe('terraform init')
     const providers = { widget: { source: 'registry.example.test/acme/widget' } }

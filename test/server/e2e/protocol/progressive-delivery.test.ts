@@ -2,12 +2,12 @@ import { readdir } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { refreshVersion } from '../../../fixtures/admin-client.ts'
+import { refreshProviderVersion } from '../../../fixtures/admin-client.ts'
 import { sha256 } from '../../../fixtures/cached-archive.ts'
-import { type Download, openDownload } from '../../../fixtures/download.ts'
-import { FullDisk, type Place } from '../../../fixtures/full-disk.ts'
-import { type MirrorOptions, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import { openDownload, type StreamingDownload } from '../../../fixtures/download.ts'
+import { type BlobWriteStep, FullDiskSimulator } from '../../../fixtures/full-disk.ts'
+import { startMirror, type TestMirror, type TestMirrorOptions } from '../../../fixtures/mirror-fixture.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
@@ -36,18 +36,18 @@ beforeEach(async () => {
 })
 afterAll(() => opened.disposeAsync())
 
-function startProgressive(options: Partial<MirrorOptions> = {}): Promise<TestMirror> {
+function startProgressive(options: Partial<TestMirrorOptions> = {}): Promise<TestMirror> {
   const { config = {}, ...rest } = options
   const upstream = { retries: 0 }
   return startMirror({ origin, config: { archives: { delivery: 'progressive' }, upstream, ...config }, ...rest })
 }
 
 /** Uses a short idle timeout only for an origin that stalls. On a busy machine, any origin could exceed it. */
-function startFor({ stall }: Behaviour): Promise<TestMirror> {
+function startFor({ stall }: FaultBehavior): Promise<TestMirror> {
   return startProgressive(stall === undefined ? {} : { config: { upstream: { retries: 0, idleTimeout: '3s' } } })
 }
 
-function open(mirror: TestMirror, options?: { bytesPerSecond: number }): Promise<Download> {
+function open(mirror: TestMirror, options?: { bytesPerSecond: number }): Promise<StreamingDownload> {
   return openDownload(mirror, mirror.archivePath(provider, '1.0.0', PLATFORM), options)
 }
 
@@ -55,7 +55,7 @@ function requestArchive(mirror: TestMirror, headers: Record<string, string> = {}
   return mirror.archive(provider, '1.0.0', PLATFORM, { headers, method })
 }
 
-async function assertWhole(download: Download, expected = archive): Promise<void> {
+async function assertWhole(download: StreamingDownload, expected = archive): Promise<void> {
   expect(await download.end).toEqual({ bytes: expected.body.size, sha256: expected.sha256, complete: true })
 }
 
@@ -195,7 +195,7 @@ function requestWithHttp10(mirror: TestMirror): Promise<string> {
 }
 
 describe('a download that fails after streaming has begun', () => {
-  const behaviors: [string, Behaviour, string][] = [
+  const behaviors: [string, FaultBehavior, string][] = [
     ['has wrong bytes', { wrongBytes: true }, 'CHECKSUM_MISMATCH'],
     ['has wrong bytes and no length', { wrongBytes: true, shortChunked: 1 }, 'CHECKSUM_MISMATCH'],
     ['is silently truncated', { shortChunked: 0.9 }, 'CHECKSUM_MISMATCH'],
@@ -212,7 +212,7 @@ describe('a download that fails after streaming has begun', () => {
       await assertClean(mirror)
       await expect.poll(() => loggedAbortCodes(mirror)).toEqual([code, code, code])
       fault.clear()
-      await refreshVersion(mirror, `registry.example.test/${provider}`, '1.0.0')
+      await refreshProviderVersion(mirror, `registry.example.test/${provider}`, '1.0.0')
       expect(sha256((await requestArchive(mirror)).body)).toBe(archive.sha256)
     },
   )
@@ -229,10 +229,10 @@ describe('a download that fails after streaming has begun', () => {
     await assertClean(mirror)
   })
 
-  test.each<Place>(['append', 'commit'])(
+  test.each<BlobWriteStep>(['append', 'commit'])(
     'streaming clients are disconnected if the disk is full at %s',
     async (step) => {
-      const disk = new FullDisk(step)
+      const disk = new FullDiskSimulator(step)
       await using mirror = await startProgressive({ wrapBlobs: (blobs) => disk.wrap(blobs) })
       origin.fault({ kind: 'archive' }, { ...SLOWLY })
       disk.full = true
@@ -244,7 +244,7 @@ describe('a download that fails after streaming has begun', () => {
   )
 
   test('an immediate retry gets a new download, even while the failed download is still being cleaned up', async () => {
-    const disk = new FullDisk('append')
+    const disk = new FullDiskSimulator('append')
     await using mirror = await startProgressive({
       wrapBlobs: (blobs) => ({ ...disk.wrap(blobs), delete: (digest) => delay(300).then(() => blobs.delete(digest)) }),
     })
@@ -255,7 +255,7 @@ describe('a download that fails after streaming has begun', () => {
     await assertWhole(await open(mirror))
   })
 
-  async function assertAborted(downloads: readonly Download[]): Promise<void> {
+  async function assertAborted(downloads: readonly StreamingDownload[]): Promise<void> {
     for (const { status, end } of downloads) {
       expect(status).toBe(200)
       const { complete, bytes } = await end
@@ -272,7 +272,7 @@ describe('a download that fails after streaming has begun', () => {
 })
 
 describe('a download that fails before streaming begins', () => {
-  test.each<[string, Behaviour, number]>([
+  test.each<[string, FaultBehavior, number]>([
     ['an origin error', { status: 500 }, 502],
     ['a broken connection', { torn: 0.01 }, 502],
     ['a stall', { stall: 0.01 }, 504],

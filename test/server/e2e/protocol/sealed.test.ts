@@ -3,9 +3,9 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { Release } from '../../../fixtures/origin/release.ts'
+import type { TestProviderRelease } from '../../../fixtures/origin/release.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const CACHED = 'acme/widget'
@@ -14,7 +14,7 @@ const YEAR = 365 * 24 * 3_600_000
 
 let origin: TestOrigin
 let directory: string
-let release: Release
+let release: TestProviderRelease
 let clock: TestClock
 let mirror: TestMirror
 
@@ -57,7 +57,7 @@ async function expectNoOriginTraffic(check: () => Promise<void>): Promise<void> 
   expect(origin.connections).toBe(0)
 }
 
-function expectNotCached(response: Answer): void {
+function expectNotCached(response: TestMirrorResponse): void {
   expect([response.status, response.json().code]).toEqual([404, 'NOT_CACHED'])
   expect(response.json().error).toMatch(/sealed.*warm/)
 }

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { expectAnswers } from '../../../fixtures/status-answers.ts'
+import { expectRouteStatuses } from '../../../fixtures/status-answers.ts'
 
 /** Status codes for items that do not exist, and for origins that fail. */
 
@@ -28,14 +28,14 @@ describe('addresses that the mirror does not serve', () => {
     '%s returns 404 or an empty VERSION.json, without contacting the origin',
     async (_situation, provider, index) => {
       origin.reset()
-      await expectAnswers(mirror, { provider }, { index, version: 'empty', archive: 404 })
+      await expectRouteStatuses(mirror, { provider }, { index, version: 'empty', archive: 404 })
       expect([origin.connections, origin.requests]).toEqual([0, []])
     },
   )
 
   test('an invalid version or platform returns 404 or an empty VERSION.json', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await expectAnswers(mirror, { version: 'latest' }, { index: 200, version: 'empty', archive: 404 })
+    await expectRouteStatuses(mirror, { version: 'latest' }, { index: 200, version: 'empty', archive: 404 })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux')).json().code).toBe('INVALID_ADDRESS')
     expect((await mirror.archive('acme/widget', '1.0.0', 'LINUX_amd64')).status).toBe(404)
   })
@@ -44,7 +44,12 @@ describe('addresses that the mirror does not serve', () => {
 describe('items that the origin reports as missing', () => {
   test('a provider that the origin lacks returns PROVIDER_NOT_FOUND, and that result is cached', async () => {
     const requested = { provider: 'acme/nothing' }
-    await expectAnswers(mirror, requested, { index: 404, version: 'empty', archive: 404, code: 'PROVIDER_NOT_FOUND' })
+    await expectRouteStatuses(mirror, requested, {
+      index: 404,
+      version: 'empty',
+      archive: 404,
+      code: 'PROVIDER_NOT_FOUND',
+    })
     const cached = await mirror.index('acme/nothing')
     expect(cached.json()).toMatchObject({ code: 'PROVIDER_NOT_FOUND', upstream_status: 404 })
     expect(cached.headers['terramirror-cache']).toBe('negative')
@@ -54,7 +59,12 @@ describe('items that the origin reports as missing', () => {
   test('a host without service discovery returns 404 with NO_PROVIDER_SERVICE', async () => {
     using _fault = origin.fault({ kind: 'discovery', host: 'other.example.test' }, { status: 404 })
     const requested = { provider: 'other.example.test/acme/widget' }
-    await expectAnswers(mirror, requested, { index: 404, version: 'empty', archive: 404, code: 'NO_PROVIDER_SERVICE' })
+    await expectRouteStatuses(mirror, requested, {
+      index: 404,
+      version: 'empty',
+      archive: 404,
+      code: 'NO_PROVIDER_SERVICE',
+    })
   })
 
   test('a host that offers only modules returns 404 with NO_PROVIDER_SERVICE', async () => {
@@ -63,14 +73,24 @@ describe('items that the origin reports as missing', () => {
       { body: '{"modules.v1":"/m/"}', contentType: 'application/json' },
     )
     const requested = { provider: 'cdn.example.test/acme/widget' }
-    await expectAnswers(mirror, requested, { index: 404, version: 'empty', archive: 404, code: 'NO_PROVIDER_SERVICE' })
+    await expectRouteStatuses(mirror, requested, {
+      index: 404,
+      version: 'empty',
+      archive: 404,
+      code: 'NO_PROVIDER_SERVICE',
+    })
   })
 
   test('an unlisted version returns VERSION_NOT_FOUND after one refresh of the version list', async () => {
     await origin.publish({ provider: 'acme/gear', version: '1.0.0' })
     await mirror.index('acme/gear')
     const requested = { provider: 'acme/gear', version: '9.9.9' }
-    await expectAnswers(mirror, requested, { index: 200, version: 'empty', archive: 404, code: 'VERSION_NOT_FOUND' })
+    await expectRouteStatuses(mirror, requested, {
+      index: 200,
+      version: 'empty',
+      archive: 404,
+      code: 'VERSION_NOT_FOUND',
+    })
     expect(origin.count('versions acme/gear')).toBe(2)
   })
 
@@ -78,14 +98,14 @@ describe('items that the origin reports as missing', () => {
     await origin.publish({ provider: 'acme/cog', version: '1.0.0', platforms: ['linux_amd64'] })
     const requested = { provider: 'acme/cog', platform: 'windows_arm64' }
     const code = 'PLATFORM_NOT_FOUND'
-    await expectAnswers(mirror, requested, { index: 200, version: 200, download: 404, archive: 404, code })
+    await expectRouteStatuses(mirror, requested, { index: 200, version: 200, download: 404, archive: 404, code })
   })
 })
 
 /** Makes the version list of a new provider fail. */
 async function expectOutage(
   { origin, mirror }: { origin: TestOrigin; mirror: TestMirror },
-  behavior: Behaviour,
+  behavior: FaultBehavior,
   status: number,
   code?: string,
 ): Promise<void> {
@@ -93,7 +113,7 @@ async function expectOutage(
   await origin.publish({ provider, version: '1.0.0' })
   origin.fault({ kind: 'versions', provider }, behavior)
   const expected = { index: status, version: status, archive: status, ...(code === undefined ? {} : { code }) }
-  await expectAnswers(mirror, { provider }, expected)
+  await expectRouteStatuses(mirror, { provider }, expected)
   const statusOfOrigin = behavior.status
   if (statusOfOrigin === undefined) return
   const { upstream_status, upstream_url } = (await mirror.index(provider)).json()
@@ -104,7 +124,7 @@ async function expectOutage(
 // These tests mostly wait for retries and deadlines, so they run concurrently.
 describe.concurrent('an origin outage with an empty cache', () => {
   // A rate limit applies to the whole host.
-  test.each<[string, Behaviour]>([
+  test.each<[string, FaultBehavior]>([
     ['429 with a long Retry-After', { status: 429, headers: { 'retry-after': '30' } }],
     [
       '403 with an exhausted rate limit',
@@ -120,11 +140,11 @@ describe.concurrent('an origin outage with an empty cache', () => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin })
     origin.fault({}, { hang: true })
-    await expectAnswers(mirror, {}, { index: 504, version: 504, archive: 504, code: 'UPSTREAM_TIMEOUT' })
+    await expectRouteStatuses(mirror, {}, { index: 504, version: 504, archive: 504, code: 'UPSTREAM_TIMEOUT' })
     expect(origin.inFlight).toBeGreaterThan(0)
   })
 
-  const discoveryRows: [string, Behaviour, number][] = [
+  const discoveryRows: [string, FaultBehavior, number][] = [
     ['500', { status: 500 }, 502],
     ['403', { status: 403 }, 502],
     ['a web page', { body: '<html/>', contentType: 'text/html' }, 502],
@@ -137,11 +157,11 @@ describe.concurrent('an origin outage with an empty cache', () => {
       await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
       await using mirror = await startMirror({ origin })
       origin.fault({ kind: 'discovery' }, behavior)
-      await expectAnswers(mirror, {}, { index: status, version: status, archive: status })
+      await expectRouteStatuses(mirror, {}, { index: status, version: status, archive: status })
     },
   )
 
-  const rows: [string, Behaviour, number, string?][] = [
+  const rows: [string, FaultBehavior, number, string?][] = [
     ['500 for everything', { status: 500 }, 502, 'UPSTREAM_STATUS'],
     ['503 for everything', { status: 503 }, 502, 'UPSTREAM_STATUS'],
     ['401 for everything', { status: 401 }, 502, 'UPSTREAM_STATUS'],
@@ -163,7 +183,7 @@ describe.concurrent('an origin outage with an empty cache', () => {
     await using mirror = await startMirror({ origin: lost })
     await lost.stop()
     const code = 'UPSTREAM_UNREACHABLE'
-    await expectAnswers(mirror, {}, { index: 502, version: 502, archive: 502, code })
+    await expectRouteStatuses(mirror, {}, { index: 502, version: 502, archive: 502, code })
   })
 })
 

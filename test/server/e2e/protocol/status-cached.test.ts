@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import type { Publication } from '../../../fixtures/origin/release.ts'
-import { fetchEvidence } from '../../../fixtures/registry-client.ts'
-import { expectAnswers, warm } from '../../../fixtures/status-answers.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import type { PublishProviderOptions } from '../../../fixtures/origin/release.ts'
+import { fetchVerificationFiles } from '../../../fixtures/registry-client.ts'
+import { cacheProviderArchive, expectRouteStatuses } from '../../../fixtures/status-answers.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 /** Status codes for items that are cached, are rejected, or cannot be stored. */
@@ -31,7 +31,7 @@ beforeEach(() => {
 afterAll(() => opened.disposeAsync())
 
 describe('cached providers while the origin fails', () => {
-  const rows: [string, Behaviour | 'stopped' | 'withdrawn' | 'version withdrawn'][] = [
+  const rows: [string, FaultBehavior | 'stopped' | 'withdrawn' | 'version withdrawn'][] = [
     ['refuses connections', 'stopped'],
     ['breaks every connection', { drop: true }],
     ['returns 500', { status: 500 }],
@@ -49,7 +49,7 @@ describe('cached providers while the origin fails', () => {
     await failing.publish({ provider: 'acme/widget', version: '2.0.0' })
     const clock = new TestClock()
     await using mirror = await startMirror({ origin: failing, now: clock.now })
-    await warm(mirror, 'acme/widget', '1.0.0')
+    await cacheProviderArchive(mirror, 'acme/widget', '1.0.0')
 
     clock.advance(10 * MINUTE)
     if (failure === 'stopped') await failing.stop()
@@ -57,14 +57,14 @@ describe('cached providers while the origin fails', () => {
     else if (failure === 'version withdrawn') failing.withdraw('acme/widget', '1.0.0')
     else failing.fault({ kind: ALL_KINDS }, failure)
 
-    await expectAnswers(mirror, {}, { index: 200, version: 200, archive: 200 })
+    await expectRouteStatuses(mirror, {}, { index: 200, version: 200, archive: 200 })
     const index = await mirror.index('acme/widget')
     expect(Object.keys(index.json().versions)).toContain('1.0.0')
     if (failure !== 'version withdrawn') expect(index.headers['terramirror-cache']).toBe('stale')
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).headers['terramirror-cache']).toBe('hit')
   })
 
-  const uncachedRows: [string, Behaviour, number][] = [
+  const uncachedRows: [string, FaultBehavior, number][] = [
     ['500', { status: 500 }, 502],
     ['429', { status: 429, headers: { 'retry-after': '30' } }, 503],
   ]
@@ -75,17 +75,17 @@ describe('cached providers while the origin fails', () => {
       await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
       const clock = new TestClock()
       await using mirror = await startMirror({ origin, now: clock.now })
-      await warm(mirror, 'acme/widget', '1.0.0')
+      await cacheProviderArchive(mirror, 'acme/widget', '1.0.0')
       clock.advance(10 * MINUTE)
       origin.fault({ kind: METADATA_KINDS }, behavior)
-      await expectAnswers(mirror, { version: '7.0.0' }, { index: 200, version: status, archive: status })
+      await expectRouteStatuses(mirror, { version: '7.0.0' }, { index: 200, version: status, archive: status })
       expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('stale')
     },
   )
 })
 
 describe('a release that fails verification', () => {
-  const rows: [string, Partial<Publication>, string][] = [
+  const rows: [string, Partial<PublishProviderOptions>, string][] = [
     ['a key that did not sign', {}, 'SIGNATURE_INVALID'],
     ['two digests for every file', { sums: (text) => `${text}${text.replace(/^./gm, flip)}` }, 'CHECKSUMS_INVALID'],
     ['SHA256SUMS without a usable line', { sums: () => 'nothing here\n' }, 'CHECKSUMS_INVALID'],
@@ -97,15 +97,15 @@ describe('a release that fails verification', () => {
   test.each(rows)(
     'a release with %s is listed, but its metadata and archives return 502',
     async (situation, publication, code) => {
-      const otherKey = await createOriginKey()
+      const otherKey = await createOriginSigningKey()
       const listedKeys = situation === 'a key that did not sign' ? { listedKeys: [otherKey] } : {}
       await origin.publish({ provider, version: '1.0.0', ...listedKeys, ...publication })
-      await expectAnswers(mirror, { provider }, { index: 200, version: 502, archive: 502, code })
+      await expectRouteStatuses(mirror, { provider }, { index: 200, version: 502, archive: 502, code })
       expect(origin.count('archive')).toBe(0)
     },
   )
 
-  const missing: [string, 'sums' | 'signature', Behaviour, number, string][] = [
+  const missing: [string, 'sums' | 'signature', FaultBehavior, number, string][] = [
     ['SHA256SUMS is 404', 'sums', { status: 404 }, 502, 'CHECKSUMS_INVALID'],
     ['the signature is 404', 'signature', { status: 404 }, 502, 'SIGNATURE_MISSING'],
     ['the signature is damaged', 'signature', { wrongBytes: true }, 502, 'SIGNATURE_INVALID'],
@@ -117,7 +117,7 @@ describe('a release that fails verification', () => {
     async (_situation, kind, behavior, status, code) => {
       await origin.publish({ provider, version: '1.0.0' })
       origin.fault({ provider, kind }, behavior)
-      await expectAnswers(mirror, { provider }, { index: 200, version: status, archive: status, code })
+      await expectRouteStatuses(mirror, { provider }, { index: 200, version: status, archive: status, code })
     },
   )
 
@@ -126,13 +126,17 @@ describe('a release that fails verification', () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     origin.fault({ kind: 'sums' }, { status: 429, headers: { 'retry-after': '30' } })
-    await expectAnswers(mirror, {}, { index: 200, version: 503, archive: 503, code: 'UPSTREAM_RATE_LIMITED' })
+    await expectRouteStatuses(mirror, {}, { index: 200, version: 503, archive: 503, code: 'UPSTREAM_RATE_LIMITED' })
   })
 
   test('an archive with wrong bytes returns 502 with both digests, while its metadata is served', async () => {
     const release = await origin.publish({ provider, version: '1.0.0' })
     origin.fault({ provider, kind: 'archive' }, { wrongBytes: true })
-    await expectAnswers(mirror, { provider }, { index: 200, version: 200, archive: 502, code: 'CHECKSUM_MISMATCH' })
+    await expectRouteStatuses(
+      mirror,
+      { provider },
+      { index: 200, version: 200, archive: 502, code: 'CHECKSUM_MISMATCH' },
+    )
     const { error } = (await mirror.archive(provider, '1.0.0', 'linux_amd64')).json()
     expect(error).toContain(release.package('linux_amd64').sha256)
     expect(error.match(/[0-9a-f]{64}/g)).toHaveLength(2)
@@ -141,7 +145,7 @@ describe('a release that fails verification', () => {
   test('an archive that is missing at the origin returns 502, while its metadata is served', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     origin.fault({ provider, kind: 'archive' }, { status: 404 })
-    await expectAnswers(mirror, { provider }, { index: 200, version: 200, archive: 502, code: 'UPSTREAM_STATUS' })
+    await expectRouteStatuses(mirror, { provider }, { index: 200, version: 200, archive: 502, code: 'UPSTREAM_STATUS' })
   })
 })
 
@@ -150,8 +154,12 @@ describe('a failure of a single platform', () => {
     await origin.publish({ provider, version: '1.0.0' })
     origin.fault({ provider, kind: 'download', platform: 'linux_amd64' }, { status: 404 })
     const code = 'PLATFORM_NOT_FOUND'
-    await expectAnswers(mirror, { provider }, { index: 200, version: 200, download: 404, archive: 404, code })
-    await expectAnswers(mirror, { provider, platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
+    await expectRouteStatuses(mirror, { provider }, { index: 200, version: 200, download: 404, archive: 404, code })
+    await expectRouteStatuses(
+      mirror,
+      { provider, platform: 'darwin_arm64' },
+      { index: 200, version: 200, archive: 200 },
+    )
     const { archives } = (await mirror.version(provider, '1.0.0')).json()
     expect(Object.keys(archives)).toEqual(['darwin_arm64', 'linux_arm64', 'windows_amd64'])
   })
@@ -161,16 +169,24 @@ describe('a failure of a single platform', () => {
       platform === 'linux_amd64' ? { ...each, shasum: 'a'.repeat(64) } : each
     await origin.publish({ provider, version: '1.0.0', document })
     const code = 'CHECKSUM_MISMATCH'
-    await expectAnswers(mirror, { provider }, { index: 200, version: 200, download: 502, archive: 502, code })
-    await expectAnswers(mirror, { provider, platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
+    await expectRouteStatuses(mirror, { provider }, { index: 200, version: 200, download: 502, archive: 502, code })
+    await expectRouteStatuses(
+      mirror,
+      { provider, platform: 'darwin_arm64' },
+      { index: 200, version: 200, archive: 200 },
+    )
   })
 
   test('a platform whose download metadata hangs returns 504, while others are served', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     origin.fault({ provider, kind: 'download', platform: 'linux_amd64' }, { hang: true })
     const code = 'UPSTREAM_TIMEOUT'
-    await expectAnswers(mirror, { provider }, { index: 200, version: 200, download: 504, archive: 504, code })
-    await expectAnswers(mirror, { provider, platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
+    await expectRouteStatuses(mirror, { provider }, { index: 200, version: 200, download: 504, archive: 504, code })
+    await expectRouteStatuses(
+      mirror,
+      { provider, platform: 'darwin_arm64' },
+      { index: 200, version: 200, archive: 200 },
+    )
   })
 })
 
@@ -198,17 +214,21 @@ describe('storage that cannot be written', () => {
             },
           }),
       })
-      await warm(mirror, 'acme/widget', '1.0.0')
+      await cacheProviderArchive(mirror, 'acme/widget', '1.0.0')
       broken = true
-      await expectAnswers(mirror, {}, { index: 200, version: 200, archive: 200 })
+      await expectRouteStatuses(mirror, {}, { index: 200, version: 200, archive: 200 })
       const uncached = { platform: 'darwin_arm64' }
-      await expectAnswers(mirror, uncached, { index: 200, version: 200, archive: status, code })
+      await expectRouteStatuses(mirror, uncached, { index: 200, version: 200, archive: status, code })
       await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
-      await expectAnswers(mirror, { ...uncached, version: '1.1.0' }, { index: 200, version: 200, archive: status })
-      const { sums, signature } = await fetchEvidence(mirror, 'acme/widget', '1.1.0', 'darwin_arm64')
+      await expectRouteStatuses(
+        mirror,
+        { ...uncached, version: '1.1.0' },
+        { index: 200, version: 200, archive: status },
+      )
+      const { sums, signature } = await fetchVerificationFiles(mirror, 'acme/widget', '1.1.0', 'darwin_arm64')
       expect([sums.status, signature.status]).toEqual([200, 200])
       broken = false
-      await expectAnswers(mirror, { ...uncached, version: '1.1.0' }, { index: 200, version: 200, archive: 200 })
+      await expectRouteStatuses(mirror, { ...uncached, version: '1.1.0' }, { index: 200, version: 200, archive: 200 })
     },
   )
 })
@@ -217,6 +237,6 @@ function flip(digit: string): string {
   return digit === '0' ? '1' : '0'
 }
 
-function without(key: string): NonNullable<Publication['document']> {
+function without(key: string): NonNullable<PublishProviderOptions['document']> {
   return ({ [key]: _, ...rest }) => rest
 }

@@ -1,20 +1,20 @@
 import { existsSync } from 'node:fs'
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { refreshVersion } from '../../../fixtures/admin-client.ts'
+import { refreshProviderVersion } from '../../../fixtures/admin-client.ts'
 import {
-  askArchive,
-  assertListed,
-  assertRight,
-  blobFile,
-  publishArchive,
+  assertArchiveServed,
+  assertDigestListed,
+  getBlobFilePath,
+  publishTestArchive,
+  requestTestArchive,
   sha256,
   startWarmMirror,
 } from '../../../fixtures/cached-archive.ts'
-import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 /**
@@ -38,7 +38,7 @@ beforeAll(async () => {
 beforeEach(() => origin.reset())
 afterAll(() => opened.disposeAsync())
 
-function jsonResponse(document: unknown): Behaviour {
+function jsonResponse(document: unknown): FaultBehavior {
   return { status: 200, contentType: 'application/json', body: JSON.stringify(document) }
 }
 
@@ -66,15 +66,19 @@ describe('archive file names', () => {
       })
       const { archives } = (await shared.version(provider, version)).json()
       for (const { platform, sha256 } of release.packages) expect(archives[platform].hashes[0]).toBe(`zh:${sha256}`)
-      assertRight(await shared.archive(provider, version, 'linux_amd64'), release.package('linux_amd64'))
+      assertArchiveServed(await shared.archive(provider, version, 'linux_amd64'), release.package('linux_amd64'))
     },
   )
 })
 
 describe('multiple keys and signatures', () => {
-  let keys: Record<'own' | 'second' | 'stranger', OriginKey>
+  let keys: Record<'own' | 'second' | 'stranger', OriginSigningKey>
   beforeAll(async () => {
-    const [own, second, stranger] = await Promise.all([createOriginKey(), createOriginKey(), createOriginKey()])
+    const [own, second, stranger] = await Promise.all([
+      createOriginSigningKey(),
+      createOriginSigningKey(),
+      createOriginSigningKey(),
+    ])
     keys = { own, second, stranger }
   })
 
@@ -93,7 +97,7 @@ describe('multiple keys and signatures', () => {
     const provider = `keys/${[...signers, 'of', ...names].join('-')}`
     const [key, listedKeys] = [signers, names].map((some) => some.map((name) => keys[name]))
     const release = await origin.publish({ provider, version: '1.0.0', key: key ?? null, listedKeys: listedKeys ?? [] })
-    assertRight(await shared.archive(provider, '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
+    assertArchiveServed(await shared.archive(provider, '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
   })
 })
 
@@ -105,25 +109,25 @@ describe('incomplete archive files', () => {
   test.each(contents)(
     'a cached archive of the right size is fetched again on first use if %s',
     async (_what, corrupt) => {
-      const archive = await publishArchive(origin)
+      const archive = await publishTestArchive(origin)
       await using mirror = await startWarmMirror({ origin }, archive)
-      const file = blobFile(mirror, archive.sha256)
+      const file = getBlobFilePath(mirror, archive.sha256)
       const corrupted = corrupt(await readFile(file))
       expect(corrupted).toHaveLength(archive.body.size)
       await rm(file)
       await writeFile(file, corrupted)
       await mirror.restart()
-      assertRight(await askArchive(mirror), archive)
+      assertArchiveServed(await requestTestArchive(mirror), archive)
       expect(origin.count('archive')).toBe(1)
     },
   )
 
   test('during a download, no blob exists under its final name and HEAD reports no length', async () => {
-    const archive = await publishArchive(origin)
+    const archive = await publishTestArchive(origin)
     await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '2s' } } })
     await mirror.version('acme/widget', '1.0.0')
     const stalled = origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
-    const download = askArchive(mirror)
+    const download = requestTestArchive(mirror)
     await origin.until(() => stalled.hitCount === 1)
     const head = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64', { method: 'HEAD' })
     expect([head.status, head.headers['content-length'], head.headers['accept-ranges']]).toEqual([
@@ -131,9 +135,9 @@ describe('incomplete archive files', () => {
       undefined,
       undefined,
     ])
-    expect(existsSync(blobFile(mirror, archive.sha256))).toBe(false)
-    assertRight(await download, archive)
-    expect(existsSync(blobFile(mirror, archive.sha256))).toBe(true)
+    expect(existsSync(getBlobFilePath(mirror, archive.sha256))).toBe(false)
+    assertArchiveServed(await download, archive)
+    expect(existsSync(getBlobFilePath(mirror, archive.sha256))).toBe(true)
   })
 })
 
@@ -171,30 +175,30 @@ describe('media type parsing', () => {
       expect(await listed(mirror, provider)).toEqual(['1.0.0'])
       const document = await mirror.version(provider, '1.0.0')
       expect([document.status, document.headers['content-type']]).toEqual([200, 'application/json'])
-      assertRight(await mirror.archive(provider, '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
+      assertArchiveServed(await mirror.archive(provider, '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
     },
   )
 })
 
 describe('the source of listed hashes', () => {
-  const wrong: [string, Behaviour][] = [
+  const wrong: [string, FaultBehavior][] = [
     ['a changed byte', { wrongBytes: true }],
     ['a truncated body', { shortChunked: 0.9 }],
   ]
   test.each(wrong)(
     'an archive with %s is rejected, and VERSION.json keeps the signed hash',
     async (_what, behavior) => {
-      const archive = await publishArchive(origin)
+      const archive = await publishTestArchive(origin)
       await using mirror = await startMirror({ origin })
-      await assertListed(mirror, archive)
+      await assertDigestListed(mirror, archive)
       const corrupted = origin.fault({ kind: 'archive' }, behavior)
-      const rejected = await askArchive(mirror)
+      const rejected = await requestTestArchive(mirror)
       expect([rejected.status, rejected.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
-      await assertListed(mirror, archive)
+      await assertDigestListed(mirror, archive)
       corrupted.clear()
-      await refreshVersion(mirror, 'registry.example.test/acme/widget', '1.0.0')
-      assertRight(await askArchive(mirror), archive)
-      await assertListed(mirror, archive)
+      await refreshProviderVersion(mirror, 'registry.example.test/acme/widget', '1.0.0')
+      assertArchiveServed(await requestTestArchive(mirror), archive)
+      await assertDigestListed(mirror, archive)
     },
   )
 })
@@ -227,10 +231,10 @@ describe('conditional requests to the origin', () => {
   )
 
   test("an interrupted download is resumed with the origin's ETag in If-Range", async () => {
-    const archive = await publishArchive(origin)
+    const archive = await publishTestArchive(origin)
     origin.fault({ kind: 'archive', times: 1 }, { torn: 0.5 })
     await using mirror = await startMirror({ origin })
-    assertRight(await askArchive(mirror), archive)
+    assertArchiveServed(await requestTestArchive(mirror), archive)
     const [, rest] = origin.requests.filter(({ kind }) => kind === 'archive')
     expect(rest?.headers).toMatchObject({
       'if-range': `"${archive.sha256}"`,
@@ -277,14 +281,17 @@ describe('concurrency across platforms', () => {
     const stalled = origin.fault({ kind: 'archive', platform: 'linux_amd64', times: 1 }, { stall: 0.5 })
     const first = mirror.archive('acme/side-by-side', '1.0.0', 'linux_amd64')
     await origin.until(() => stalled.hitCount === 1)
-    assertRight(await mirror.archive('acme/side-by-side', '1.0.0', 'darwin_arm64'), release.package('darwin_arm64'))
+    assertArchiveServed(
+      await mirror.archive('acme/side-by-side', '1.0.0', 'darwin_arm64'),
+      release.package('darwin_arm64'),
+    )
     expect(origin.count('archive acme/side-by-side 1.0.0 linux_amd64')).toBe(1)
-    assertRight(await first, release.package('linux_amd64'))
+    assertArchiveServed(await first, release.package('linux_amd64'))
   })
 })
 
 describe('isolation between origins', () => {
-  const slowness: [string, Behaviour][] = [
+  const slowness: [string, FaultBehavior][] = [
     ['never responds', { hang: true }],
     ['trickles its responses', { trickle: 1 }],
   ]
@@ -303,7 +310,7 @@ describe('isolation between origins', () => {
 
       expect(await listed(mirror, 'acme/quick')).toEqual(['1.0.0'])
       expect((await mirror.version('acme/quick', '1.0.0')).status).toBe(200)
-      assertRight(await mirror.archive('acme/quick', '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
+      assertArchiveServed(await mirror.archive('acme/quick', '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
       // No request to the slow origin had to end first.
       expect(origin.inFlight).toBeGreaterThanOrEqual(32)
       expect(origin.aborted).toBe(0)
@@ -322,7 +329,7 @@ describe.concurrent('origin timeouts', () => {
       const release = await own.publish({ provider: 'acme/widget', version: '1.0.0' })
       await using mirror = await startMirror({ origin: own, config: { upstream: { retries: 0 } } })
       const hanging = own.fault({ kind }, { hang: true })
-      const request = (): Promise<Answer> => mirror.version('acme/widget', '1.0.0')
+      const request = (): Promise<TestMirrorResponse> => mirror.version('acme/widget', '1.0.0')
       const response = await request()
       expect([response.status, response.json().code]).toEqual([504, 'UPSTREAM_TIMEOUT'])
       hanging.clear()

@@ -7,20 +7,29 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
 import { HOPS_HEADER } from '../../../../src/terraform/protocol/hops.ts'
 import { sampleClients } from '../../../clients.ts'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
-import { blobFile, sha256 } from '../../../fixtures/cached-archive.ts'
-import { FullDisk } from '../../../fixtures/full-disk.ts'
-import { type MirrorOptions, prepareFolder, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST, hashesIn } from '../../../fixtures/mirror-workspace.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { getBlobFilePath, sha256 } from '../../../fixtures/cached-archive.ts'
+import { FullDiskSimulator } from '../../../fixtures/full-disk.ts'
+import {
+  prepareMirrorDirectory,
+  startMirror,
+  type TestMirror,
+  type TestMirrorOptions,
+} from '../../../fixtures/mirror-fixture.ts'
+import { createMirrorWorkspace, parseLockHashes, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { networkMirrorConfig, CURRENT_PLATFORM as PLATFORM, type Workspace } from '../../../fixtures/terraform-cli.ts'
+import {
+  networkMirrorConfig,
+  CURRENT_PLATFORM as PLATFORM,
+  type TerraformWorkspace,
+} from '../../../fixtures/terraform-cli.ts'
 import { makeZip } from '../../../terraform/verify/zip-fixture.ts'
-import { tokenEntry, tokenOf } from '../../access/two-teams.ts'
-import { useEngine } from '../../fleet/fleet.suite.ts'
+import { createTokenConfig, getTestToken } from '../../access/two-teams.ts'
+import { useFleetS3Server } from '../../fleet/fleet.suite.ts'
 
-const BASE = `/providers-uncompressed/${HOST}/acme/widget/`
+const BASE = `/providers-uncompressed/${REGISTRY_HOST}/acme/widget/`
 const run = promisify(execFile)
-const openFleet = useEngine('memory')
+const openFleet = useFleetS3Server('memory')
 let origin: TestOrigin
 
 beforeAll(async () => {
@@ -42,7 +51,7 @@ beforeAll(async () => {
 })
 afterAll(() => origin[Symbol.asyncDispose]())
 
-async function start(archives = {}, options: Partial<MirrorOptions> = {}) {
+async function start(archives = {}, options: Partial<TestMirrorOptions> = {}) {
   const config = { ...options.config, archives: { uncompressed: true, ...archives } }
   return await startMirror({ ...options, origin, config })
 }
@@ -61,7 +70,8 @@ async function use(mirror: TestMirror, version = '1.0.0', prefix = '') {
 }
 
 const digestAt = async (mirror: TestMirror, path: string) => sha256((await mirror.request(path)).body)
-const purge = (mirror: TestMirror) => askAdmin(mirror, `/packages/${HOST}/acme/widget/1.0.0`, { method: 'DELETE' })
+const purge = (mirror: TestMirror) =>
+  requestAdmin(mirror, `/packages/${REGISTRY_HOST}/acme/widget/1.0.0`, { method: 'DELETE' })
 const outcomeOf = async (mirror: TestMirror, version: string) =>
   (await mirror.archive('acme/widget', version, PLATFORM)).headers['terramirror-cache']
 
@@ -70,7 +80,7 @@ test.each(sampleClients())(
   async ({ program }) => {
     await using mirror = await start()
     const options = { version: '1.0.0', runner: ['sh', '-c', 'shift; exec "$0" "$@"', program] }
-    const install = async (workspace: Workspace) => {
+    const install = async (workspace: TerraformWorkspace) => {
       expect(await workspace.run(['init'])).toMatchObject({ code: 0 })
       const files = await run('sh', ['-c', 'find .terraform -printf "%m %y %p\\n" -type f -exec cksum {} + | sort'], {
         cwd: workspace.dir,
@@ -84,7 +94,7 @@ test.each(sampleClients())(
     await using fast = await createMirrorWorkspace(mirror, { ...options, cliConfig, lockFile: expected.lockFile })
     expect(await install(fast)).toEqual(expected)
     await fast.reset()
-    expect(hashesIn((await install(fast)).lockFile)).toEqual(hashes)
+    expect(parseLockHashes((await install(fast)).lockFile)).toEqual(hashes)
 
     const [zh] = (await mirror.version('acme/widget', '1.0.0')).json().archives[PLATFORM].hashes
     await fast.reset()
@@ -94,12 +104,12 @@ test.each(sampleClients())(
 )
 
 test("an uncompressed copy's URL serves the same bytes after damage, after a purge and on a full disk", async () => {
-  const disk = new FullDisk('append')
+  const disk = new FullDiskSimulator('append')
   await using mirror = await start({}, { wrapBlobs: (blobs) => disk.wrap(blobs) })
   const { path, hashes } = await use(mirror)
   expect(hashes).toEqual([expect.stringMatching(/^h1:/)])
   const { body } = await mirror.request(path)
-  const file = blobFile(mirror, sha256(body))
+  const file = getBlobFilePath(mirror, sha256(body))
   await chmod(file, 0o644)
   await writeFile(file, Buffer.alloc(body.length))
   expect((await mirror.request(path, { headers: { range: 'bytes=5-99' } })).body).toEqual(body.subarray(5, 100))
@@ -120,21 +130,21 @@ test('an uncompressed copy survives restart and verify, is not exported, and is 
   const { path } = await use(mirror)
   const digest = await digestAt(mirror, path)
   const { directory } = mirror
-  await prepareFolder({ origin, directory, config: { mode: 'sealed', archives: { uncompressed: true } } })
+  await prepareMirrorDirectory({ origin, directory, config: { mode: 'sealed', archives: { uncompressed: true } } })
   await mirror.restart()
-  const { json: job } = await askAdmin(mirror, '/verify', { method: 'POST', body: {} })
-  await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
+  const { json: job } = await requestAdmin(mirror, '/verify', { method: 'POST', body: {} })
+  await expect.poll(async () => (await requestAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
   expect(await mirror.metrics()).toContain('terramirror_scrub_orphan_blobs 0')
   expect((await listed(mirror)).path).toBe(path)
-  const exported = await askAdmin(mirror, '/export')
+  const exported = await requestAdmin(mirror, '/export')
   expect([exported.headers['terramirror-items'], exported.text.includes(digest)]).toEqual(['1', false])
-  await rm(blobFile(mirror, digest))
+  await rm(getBlobFilePath(mirror, digest))
   expect((await listed(mirror)).isCopy).toBe(false)
   expect(await digestAt(mirror, path)).toBe(digest)
 
-  await prepareFolder({ origin, directory })
+  await prepareMirrorDirectory({ origin, directory })
   await mirror.restart()
-  await expect.poll(() => existsSync(blobFile(mirror, digest))).toBe(false)
+  await expect.poll(() => existsSync(getBlobFilePath(mirror, digest))).toBe(false)
   const off = await mirror.request(`${BASE}index.json`)
   expect([off.status, off.json().error]).toEqual([404, expect.stringContaining('archives.uncompressed: true')])
 })
@@ -168,7 +178,7 @@ test('an uncompressed copy in use is evicted before any original, and its downlo
   const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   let copy = ''
   const wrapBlobs = (blobs: BlobStore) => ({
-    ...new FullDisk('put').wrap(blobs),
+    ...new FullDiskSimulator('put').wrap(blobs),
     async open(digest: string) {
       const blob = await blobs.open(digest)
       if (digest === copy) {
@@ -199,7 +209,7 @@ test('a downstream mirror gets the original archive from the uncompressed endpoi
 function pauseCopies() {
   const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   const wrapBlobs = (blobs: BlobStore) => ({
-    ...new FullDisk('put').wrap(blobs),
+    ...new FullDiskSimulator('put').wrap(blobs),
     async create() {
       const incoming = await blobs.create()
       const append = incoming.append.bind(incoming)
@@ -225,7 +235,7 @@ test('a client that waits for an uncompressed copy to be rebuilt gets it despite
   const downloading = digestAt(mirror, path)
   await reached.promise
   const purging = purge(mirror)
-  await expect.poll(() => existsSync(blobFile(mirror, original))).toBe(false)
+  await expect.poll(() => existsSync(getBlobFilePath(mirror, original))).toBe(false)
   resumed.resolve()
   await purging
   expect(await downloading).toBe(await digestAt(other, path))
@@ -238,11 +248,11 @@ test('a purge while an uncompressed copy is written leaves no copy, and VERSION.
   await reached.promise
   expect((await listed(mirror)).isCopy).toBe(false)
   const purging = purge(mirror)
-  await expect.poll(() => existsSync(blobFile(mirror, original))).toBe(false)
+  await expect.poll(() => existsSync(getBlobFilePath(mirror, original))).toBe(false)
   resumed.resolve()
   await purging
   await expect.poll(() => mirror.logText).toContain('skipped an uncompressed copy')
-  expect((await askAdmin(mirror, '/stats')).text).toContain('"reserved":0')
+  expect((await requestAdmin(mirror, '/stats')).text).toContain('"reserved":0')
 })
 
 test('archives with directory entries or beyond maxArchiveSize get no uncompressed copy', async () => {
@@ -255,15 +265,15 @@ test('archives with directory entries or beyond maxArchiveSize get no uncompress
 })
 
 test('tokens, signed links and policies apply to uncompressed copies', async () => {
-  const auth = { tokens: { red: tokenEntry('red', { inPath: true }) } }
+  const auth = { tokens: { red: createTokenConfig('red', { inPath: true }) } }
   await using mirror = await start({}, { config: { auth } })
-  const { path, isCopy } = await use(mirror, '1.0.0', `/t/${tokenOf('red')}`)
+  const { path, isCopy } = await use(mirror, '1.0.0', `/t/${getTestToken('red')}`)
   expect([isCopy, (await mirror.request(path)).status]).toEqual([true, 200])
   expect((await mirror.request(path.replace(/~[^/]+\//, ''))).status).toBe(401)
   expect((await mirror.request(path.replace('1.0.0', '2.0.0'))).json().code).toBe('LINK_INVALID')
   await mirror.reload({ auth, policy: { providers: { exclude: ['*/acme/widget'] } } })
   expect((await mirror.request(path)).status).toBe(404)
-  expect(mirror.logText).not.toContain(tokenOf('red'))
+  expect(mirror.logText).not.toContain(getTestToken('red'))
 })
 
 test('an uncompressed copy is not stored in the bucket, but another replica serves the same bytes', async () => {

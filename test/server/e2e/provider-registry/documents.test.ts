@@ -4,21 +4,21 @@ import { get } from 'node:https'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST } from '../../../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { JsonDocument } from '../../../fixtures/origin/release.ts'
+import type { JsonResponseBody } from '../../../fixtures/origin/release.ts'
 import {
-  askDownload,
-  askVersions,
-  downloadPath,
-  fetchEvidence,
-  fetchPackage,
-  follow,
-  registryConfig,
+  downloadMetadataPath,
+  fetchProviderPackage,
+  fetchVerificationFiles,
+  registryCliConfig,
+  requestDownloadMetadata,
+  requestProviderVersions,
+  resolveMirrorLink,
 } from '../../../fixtures/registry-client.ts'
 import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
-import { describeVectors, VECTORS_ROOT } from '../../../terraform/protocol/vectors.ts'
+import { describeWithTestVectors, TEST_VECTORS_DIRECTORY } from '../../../terraform/protocol/vectors.ts'
 
 /** The provider registry protocol passes on the origin's data byte for byte. */
 
@@ -42,7 +42,7 @@ afterAll(async () => {
 
 const LINKS = ['download_url', 'shasums_url', 'shasums_signature_url']
 
-function withoutLinks(document: JsonDocument | undefined): JsonDocument {
+function withoutLinks(document: JsonResponseBody | undefined): JsonResponseBody {
   return Object.fromEntries(Object.entries(document ?? {}).filter(([key]) => !LINKS.includes(key)))
 }
 
@@ -71,7 +71,7 @@ describe('download metadata', () => {
       }),
     })
     for (const { platform, body } of release.packages) {
-      const { document, sums, signature, archive } = await fetchPackage(mirror, 'acme/odd', '1.2.3', platform)
+      const { document, sums, signature, archive } = await fetchProviderPackage(mirror, 'acme/odd', '1.2.3', platform)
       expect(withoutLinks(document)).toEqual(withoutLinks(release.document(platform)))
       expect(sums.body.equals(release.sums)).toBe(true)
       expect(signature.body.equals(release.signature ?? Buffer.alloc(0))).toBe(true)
@@ -92,17 +92,17 @@ describe('download metadata', () => {
         internal: { url: 'https://internal.example/?token=planted' },
       }),
     })
-    const response = await askDownload(mirror, 'acme/extra', '1.0.0', 'linux_amd64')
+    const response = await requestDownloadMetadata(mirror, 'acme/extra', '1.0.0', 'linux_amd64')
     expect(response.status).toBe(200)
     expect(response.body.toString()).not.toMatch(/elsewhere|internal/)
   })
 
   test('download metadata and SHA256SUMS support HEAD requests', async () => {
-    const path = downloadPath('acme/odd', '1.2.3', 'linux_amd64')
-    const { document, sums } = await fetchEvidence(mirror, 'acme/odd', '1.2.3', 'linux_amd64')
+    const path = downloadMetadataPath('acme/odd', '1.2.3', 'linux_amd64')
+    const { document, sums } = await fetchVerificationFiles(mirror, 'acme/odd', '1.2.3', 'linux_amd64')
     for (const [each, length] of [
       [path, Buffer.byteLength(JSON.stringify(document))],
-      [follow(path, document.shasums_url), sums.body.length],
+      [resolveMirrorLink(path, document.shasums_url), sums.body.length],
     ] as const) {
       const head = await mirror.request(each, { method: 'HEAD' })
       expect([head.status, Number(head.headers['content-length']), head.body.length]).toEqual([200, length, 0])
@@ -115,7 +115,7 @@ describe('download metadata', () => {
       ...{ provider, version: '1.0.0', key: null },
       document: ({ shasums_url: _, ...document }) => ({ ...document, signing_keys: null }),
     })
-    const bare = (await askDownload(mirror, provider, '1.0.0', 'linux_amd64')).json()
+    const bare = (await requestDownloadMetadata(mirror, provider, '1.0.0', 'linux_amd64')).json()
     expect(Object.keys(bare)).not.toContain('shasums_url')
     expect(bare.signing_keys).toBeNull()
 
@@ -127,14 +127,14 @@ describe('download metadata', () => {
       key: null,
       document: (each) => ({ ...each, ...signature }),
     })
-    const files = await fetchEvidence(mirror, lacking, '1.0.0', 'linux_amd64')
+    const files = await fetchVerificationFiles(mirror, lacking, '1.0.0', 'linux_amd64')
     expect([files.sums.status, files.signature.status]).toEqual([200, 404])
   })
 
   test("a release without listed keys still serves the origin's signature file", async () => {
     const provider = `${LENIENT}/acme/unlisted`
     const release = await origin.publish({ provider, version: '1.0.0', listedKeys: [] })
-    const { document, signature } = await fetchEvidence(mirror, provider, '1.0.0', 'linux_amd64')
+    const { document, signature } = await fetchVerificationFiles(mirror, provider, '1.0.0', 'linux_amd64')
     expect(document.signing_keys).toEqual({ gpg_public_keys: [] })
     expect(signature.body.equals(release.signature ?? Buffer.alloc(0))).toBe(true)
   })
@@ -147,8 +147,8 @@ test('concurrent clients of both protocols cause one origin request per file', a
     mirror.index(provider),
     mirror.version(provider, '1.0.0'),
     mirror.archive(provider, '1.0.0', 'linux_amd64'),
-    askVersions(mirror, provider),
-    fetchPackage(mirror, provider, '1.0.0', 'linux_amd64').then(({ archive }) => archive),
+    requestProviderVersions(mirror, provider),
+    fetchProviderPackage(mirror, provider, '1.0.0', 'linux_amd64').then(({ archive }) => archive),
   ])
   for (const { status } of await Promise.all(clients.flat())) expect(status).toBe(200)
   expect(origin.count(`versions ${provider}`)).toBe(1)
@@ -166,16 +166,16 @@ describe('missing providers and platforms', () => {
       { kind: 'download', provider: 'acme/unsigned-for', platform: 'linux_arm64' },
       { status: 404, body },
     )
-    const response = await askDownload(mirror, 'acme/unsigned-for', '1.0.0', 'linux_arm64')
+    const response = await requestDownloadMetadata(mirror, 'acme/unsigned-for', '1.0.0', 'linux_arm64')
     expect([response.status, response.json().code]).toEqual([404, 'PLATFORM_NOT_FOUND'])
     expect(response.json().error).toContain('signing key 0123 not found')
-    expect((await askDownload(mirror, 'acme/unsigned-for', '1.0.0', 'linux_amd64')).status).toBe(200)
+    expect((await requestDownloadMetadata(mirror, 'acme/unsigned-for', '1.0.0', 'linux_amd64')).status).toBe(200)
   })
 
   test('a provider that is missing at one origin is not served from another', async () => {
     await origin.publish({ provider: `${LENIENT}/acme/elsewhere`, version: '1.0.0' })
-    expect((await askVersions(mirror, 'acme/elsewhere')).status).toBe(404)
-    expect((await askDownload(mirror, 'acme/elsewhere', '1.0.0', 'linux_amd64')).status).toBe(404)
+    expect((await requestProviderVersions(mirror, 'acme/elsewhere')).status).toBe(404)
+    expect((await requestDownloadMetadata(mirror, 'acme/elsewhere', '1.0.0', 'linux_amd64')).status).toBe(404)
     expect(origin.requests.filter(({ provider }) => provider === `${LENIENT}/acme/elsewhere`)).toEqual([])
   })
 })
@@ -184,32 +184,32 @@ describe('consistency across a re-release', () => {
   test('checksum and signature links from before a re-release still serve their original files', async () => {
     const provider = 'acme/renewed'
     const first = await origin.publish({ provider, version: '1.0.0' })
-    const path = downloadPath(provider, '1.0.0', 'linux_amd64')
+    const path = downloadMetadataPath(provider, '1.0.0', 'linux_amd64')
     const before = (await mirror.request(path)).json()
     const second = await origin.publish({ provider, version: '1.0.0' })
     clock.advance(10 * MINUTE)
-    const after = await fetchEvidence(mirror, provider, '1.0.0', 'linux_amd64')
+    const after = await fetchVerificationFiles(mirror, provider, '1.0.0', 'linux_amd64')
     expect(after.document.shasum).toBe(second.package('linux_amd64').sha256)
     expect(after.sums.body.equals(second.sums)).toBe(true)
     for (const restart of [false, true]) {
       if (restart) await mirror.restart()
-      expect((await mirror.request(follow(path, before.shasums_url))).body.equals(first.sums)).toBe(true)
-      const signature = await mirror.request(follow(path, before.shasums_signature_url))
+      expect((await mirror.request(resolveMirrorLink(path, before.shasums_url))).body.equals(first.sums)).toBe(true)
+      const signature = await mirror.request(resolveMirrorLink(path, before.shasums_signature_url))
       expect(signature.body.equals(first.signature ?? Buffer.alloc(0))).toBe(true)
     }
   })
 
   test('a checksums digest that does not belong to the release returns 404 without contacting the origin', async () => {
-    const { document } = await fetchEvidence(mirror, 'acme/odd', '1.2.3', 'linux_amd64')
-    const path = downloadPath('acme/renewed', '1.0.0', 'linux_amd64')
+    const { document } = await fetchVerificationFiles(mirror, 'acme/odd', '1.2.3', 'linux_amd64')
+    const path = downloadMetadataPath('acme/renewed', '1.0.0', 'linux_amd64')
     const foreign =
-      follow(downloadPath('acme/odd', '1.2.3', 'linux_amd64'), document.shasums_url)
+      resolveMirrorLink(downloadMetadataPath('acme/odd', '1.2.3', 'linux_amd64'), document.shasums_url)
         .split('/')
         .at(-2) ?? ''
     const countRequests = () => origin.requests.filter(({ provider }) => provider === 'acme/renewed').length
     const before = countRequests()
     for (const digest of [foreign, '0'.repeat(64), 'none', `${foreign}0`]) {
-      const response = await mirror.request(follow(path, `../../checksums/${digest}/SHA256SUMS`))
+      const response = await mirror.request(resolveMirrorLink(path, `../../checksums/${digest}/SHA256SUMS`))
       expect(response.status).toBe(404)
     }
     expect(countRequests()).toBe(before)
@@ -217,16 +217,16 @@ describe('consistency across a re-release', () => {
 
   test('a signing key that the origin adds later is passed on, even for a cached version', async () => {
     const provider = 'acme/rekeyed'
-    let extra: JsonDocument[] = []
-    const document = (each: JsonDocument): JsonDocument => {
-      const { gpg_public_keys: keys } = each.signing_keys as { gpg_public_keys: JsonDocument[] }
+    let extra: JsonResponseBody[] = []
+    const document = (each: JsonResponseBody): JsonResponseBody => {
+      const { gpg_public_keys: keys } = each.signing_keys as { gpg_public_keys: JsonResponseBody[] }
       return { ...each, signing_keys: { gpg_public_keys: [...keys, ...extra] } }
     }
     await origin.publish({ provider, version: '1.0.0', document })
     expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
     extra = [{ key_id: 'new', ascii_armor: origin.key.asciiArmor }]
     const keys = async () =>
-      (await askDownload(mirror, provider, '1.0.0', 'darwin_arm64')).json().signing_keys.gpg_public_keys
+      (await requestDownloadMetadata(mirror, provider, '1.0.0', 'darwin_arm64')).json().signing_keys.gpg_public_keys
     expect(await keys()).toHaveLength(1)
     clock.advance(24 * 60 * MINUTE)
     await expect.poll(keys).toHaveLength(2)
@@ -244,7 +244,7 @@ describe("the registry's version list", () => {
       warnings: ['Deprecated: use acme/other ✓', '<b>second</b>'],
     })
     using _ = origin.fault({ kind: 'versions', provider: 'acme/listed' }, { body })
-    const response = await askVersions(mirror, 'acme/listed')
+    const response = await requestProviderVersions(mirror, 'acme/listed')
     expect([response.status, response.headers['content-type']]).toEqual([200, 'application/json'])
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
     expect(response.json()).toEqual({
@@ -255,7 +255,7 @@ describe("the registry's version list", () => {
       warnings: ['Deprecated: use acme/other ✓', '<b>second</b>'],
     })
     // The client requests the canonical form, and the mirror requests the origin's form.
-    expect((await fetchEvidence(mirror, 'acme/listed', '1.9.0', 'plan9_mips')).sums.status).toBe(200)
+    expect((await fetchVerificationFiles(mirror, 'acme/listed', '1.9.0', 'plan9_mips')).sums.status).toBe(200)
     expect(origin.count('download acme/listed 1.9 plan9_mips')).toBe(1)
   })
 
@@ -265,17 +265,17 @@ describe("the registry's version list", () => {
     expect((await mirror.archive('acme/withdrawn', '1.0.0', 'linux_amd64')).status).toBe(200)
     origin.withdraw('acme/withdrawn', '1.0.0')
     clock.advance(10 * MINUTE)
-    const { versions } = (await askVersions(mirror, 'acme/withdrawn')).json()
+    const { versions } = (await requestProviderVersions(mirror, 'acme/withdrawn')).json()
     expect(versions).toHaveLength(2)
     expect(versions[0]).toMatchObject({ version: '1.0.0', protocols: ['5.3'] })
     expect(versions[0].platforms).toHaveLength(4)
-    expect((await fetchPackage(mirror, 'acme/withdrawn', '1.0.0', 'linux_amd64')).archive.status).toBe(200)
+    expect((await fetchProviderPackage(mirror, 'acme/withdrawn', '1.0.0', 'linux_amd64')).archive.status).toBe(200)
   })
 })
 
-describeVectors('a real chain of key, signature, SHA256SUMS and zip', () => {
+describeWithTestVectors('a real chain of key, signature, SHA256SUMS and zip', () => {
   test("Terraform's own signed sample release is passed on byte for byte", async () => {
-    const read = (path: string): Buffer => readFileSync(new URL(`signatures/${path}`, VECTORS_ROOT))
+    const read = (path: string): Buffer => readFileSync(new URL(`signatures/${path}`, TEST_VECTORS_DIRECTORY))
     const name = 'sample_0.1.0/sample_0.1.0'
     const asciiArmor = read('keys/terraform-sample-200BDA882C95B80A.asc').toString()
     const real = {
@@ -296,7 +296,7 @@ describeVectors('a real chain of key, signature, SHA256SUMS and zip', () => {
     })
     using _sums = origin.fault({ kind: 'sums', provider: 'hashicorp/sample' }, { body: real.sums })
     using _signature = origin.fault({ kind: 'signature', provider: 'hashicorp/sample' }, { body: real.signature })
-    const { document, sums, signature, archive } = await fetchPackage(
+    const { document, sums, signature, archive } = await fetchProviderPackage(
       mirror,
       'hashicorp/sample',
       '0.1.0',
@@ -310,8 +310,8 @@ describeVectors('a real chain of key, signature, SHA256SUMS and zip', () => {
 
     if (terraformAvailable() === undefined) return
     await using terraform = await createMirrorWorkspace(mirror, {
-      providers: { sample: { source: `${HOST}/hashicorp/sample` } },
-      cliConfig: registryConfig(mirror.url),
+      providers: { sample: { source: `${REGISTRY_HOST}/hashicorp/sample` } },
+      cliConfig: registryCliConfig(mirror.url),
     })
     const run = await terraform.run(['providers', 'lock', '-platform=darwin_amd64'])
     // The zip has no provider. The client notices that only after it has verified digest, checksums and signature.

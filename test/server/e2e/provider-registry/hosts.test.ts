@@ -2,13 +2,13 @@ import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { loneNetworkPermitted, openLoneNetwork } from '../../../fixtures/lone-network.ts'
+import { canIsolateNetwork, openIsolatedNetwork } from '../../../fixtures/lone-network.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST, hashesIn } from '../../../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, parseLockHashes, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { fetchPackage, registryBase, registryConfig } from '../../../fixtures/registry-client.ts'
+import { fetchProviderPackage, getProviderRegistryUrl, registryCliConfig } from '../../../fixtures/registry-client.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
-import { startTlsFront } from '../../../fixtures/tls-front.ts'
+import { startReverseProxy } from '../../../fixtures/tls-front.ts'
 
 /** The host names under which clients can use the provider registry protocol. */
 
@@ -19,11 +19,11 @@ let origin: TestOrigin
 let mirror: TestMirror
 
 beforeAll(async () => {
-  origin = await startOrigin({ hosts: [HOST, OTHER, HOST_WITH_PORT] })
+  origin = await startOrigin({ hosts: [REGISTRY_HOST, OTHER, HOST_WITH_PORT] })
   for (const provider of ['acme/widget', 'acme/gadget', `${OTHER}/acme/sprocket`, `${HOST_WITH_PORT}/acme/widget`]) {
     await origin.publish({ provider, version: '1.0.0' })
   }
-  mirror = await startMirror({ origin, config: { defaultOrigin: HOST } })
+  mirror = await startMirror({ origin, config: { defaultOrigin: REGISTRY_HOST } })
 })
 afterAll(async () => {
   await mirror[Symbol.asyncDispose]()
@@ -38,8 +38,8 @@ describe("the mirror's own discovery document", () => {
       expect([response.status, response.headers['content-type']]).toEqual([200, 'application/json'])
       if (method === 'HEAD') continue
       expect(response.json()).toEqual({
-        'providers.v1': `../v1/providers/${HOST}/`,
-        'modules.v1': `../v1/modules/${HOST}/`,
+        'providers.v1': `../v1/providers/${REGISTRY_HOST}/`,
+        'modules.v1': `../v1/modules/${REGISTRY_HOST}/`,
       })
     }
   })
@@ -54,13 +54,18 @@ describe("the mirror's own discovery document", () => {
 
 test("a chained mirror verifies the origin's signature again, and passes on the same files", async () => {
   const release = await origin.publish({ provider: 'acme/chained', version: '1.0.0' })
-  const services = { 'providers.v1': registryBase(mirror.url) }
+  const services = { 'providers.v1': getProviderRegistryUrl(mirror.url) }
   await using outer = await startMirror({
-    origin: { hosts: [HOST], address: origin.address, caPem: mirror.caPem },
-    config: { origins: { [HOST]: { services, allowPrivateAddresses: true } } },
+    origin: { hosts: [REGISTRY_HOST], address: origin.address, caPem: mirror.caPem },
+    config: { origins: { [REGISTRY_HOST]: { services, allowPrivateAddresses: true } } },
   })
   origin.reset()
-  const { document, sums, signature, archive } = await fetchPackage(outer, 'acme/chained', '1.0.0', CURRENT_PLATFORM)
+  const { document, sums, signature, archive } = await fetchProviderPackage(
+    outer,
+    'acme/chained',
+    '1.0.0',
+    CURRENT_PLATFORM,
+  )
   expect(document.signing_keys).toEqual(release.document(CURRENT_PLATFORM)?.signing_keys)
   expect(sums.body.equals(release.sums)).toBe(true)
   expect(signature.body.equals(release.signature ?? Buffer.alloc(0))).toBe(true)
@@ -84,9 +89,9 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with other host n
   })
 
   test("the mirror's own host works behind a path prefix if the reverse proxy redirects discovery", async () => {
-    const config = { listen: { port: 0, tls: 'off' }, defaultOrigin: HOST }
+    const config = { listen: { port: 0, tls: 'off' }, defaultOrigin: REGISTRY_HOST }
     await using plain = await startMirror({ origin, config })
-    await using proxy = await startTlsFront({
+    await using proxy = await startReverseProxy({
       prefix: '/some/prefix',
       target: plain.url.replace('localhost', '127.0.0.1'),
       redirectDiscovery: true,
@@ -106,29 +111,29 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with other host n
   test('an origin with a port, which network mirrors do not support, works with the registry protocol', async () => {
     await using terraform = await createMirrorWorkspace(mirror, {
       providers: { widget: { source: `${HOST_WITH_PORT}/acme/widget` } },
-      cliConfig: registryConfig(mirror.url, HOST_WITH_PORT),
+      cliConfig: registryCliConfig(mirror.url, HOST_WITH_PORT),
     })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual([`${HOST_WITH_PORT}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   })
 
-  test.skipIf(!loneNetworkPermitted())(
+  test.skipIf(!canIsolateNetwork())(
     'init installs three providers in a network in which only the mirror is reachable',
     async () => {
       await using directory = await mkdtempDisposable(join(tmpdir(), 'lone-network-'))
       const port = Number(new URL(mirror.url).port)
-      await using network = await openLoneNetwork(join(directory.path, 'mirror.sock'), port, origin.port)
-      const sources = [`${HOST}/acme/gadget`, `${HOST}/acme/widget`, `${OTHER}/acme/sprocket`]
+      await using network = await openIsolatedNetwork(join(directory.path, 'mirror.sock'), port, origin.port)
+      const sources = [`${REGISTRY_HOST}/acme/gadget`, `${REGISTRY_HOST}/acme/widget`, `${OTHER}/acme/sprocket`]
       await using terraform = await createMirrorWorkspace(mirror, {
         providers: Object.fromEntries(sources.map((source) => [source.split('/')[2] ?? '', { source }])),
-        cliConfig: registryConfig(mirror.url) + registryConfig(mirror.url, OTHER),
+        cliConfig: registryCliConfig(mirror.url) + registryCliConfig(mirror.url, OTHER),
         runner: network.runner,
       })
       const run = await terraform.run(['init'])
       expect(run.code, run.output).toBe(0)
       expect(await terraform.installed()).toEqual(sources.map((source) => `${source}/1.0.0/${CURRENT_PLATFORM}`).sort())
-      expect(hashesIn(await terraform.lockFile())).toHaveLength(3 * 5)
+      expect(parseLockHashes(await terraform.lockFile())).toHaveLength(3 * 5)
     },
   )
 })

@@ -1,11 +1,16 @@
 import { afterAll, beforeAll, describe, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, errorsLogged, HOST } from '../../../fixtures/mirror-workspace.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import { createMirrorWorkspace, formatLoggedErrors, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import type { Release } from '../../../fixtures/origin/release.ts'
-import { askDownload, askVersions, registryArchivePath, registryConfig } from '../../../fixtures/registry-client.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import type { TestProviderRelease } from '../../../fixtures/origin/release.ts'
+import {
+  registryArchivePath,
+  registryCliConfig,
+  requestDownloadMetadata,
+  requestProviderVersions,
+} from '../../../fixtures/registry-client.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
 /** The mirror rejects, with a reason, any release that the client would reject at the origin. */
@@ -31,7 +36,10 @@ interface InvalidRelease {
   readonly message: RegExp
 }
 
-async function publishAnd(provider: string, fault: (release: Release) => [kind: 'sums' | 'signature', Behaviour]) {
+async function publishAnd(
+  provider: string,
+  fault: (release: TestProviderRelease) => [kind: 'sums' | 'signature', FaultBehavior],
+) {
   const release = await origin.publish({ provider, version: '1.0.0' })
   return () => void origin.fault({ kind: fault(release)[0], provider }, fault(release)[1])
 }
@@ -41,7 +49,7 @@ const rows: [string, InvalidRelease][] = [
     'a key that did not sign',
     {
       async publish(provider) {
-        await origin.publish({ provider, version: '1.0.0', listedKeys: [await createOriginKey()] })
+        await origin.publish({ provider, version: '1.0.0', listedKeys: [await createOriginSigningKey()] })
         return undefined
       },
       code: 'SIGNATURE_INVALID',
@@ -102,23 +110,23 @@ describe('a release that fails verification', () => {
       const provider = `acme/wrong-${++releases}`
       const misbehave = await publish(provider)
       misbehave?.()
-      expect((await askVersions(mirror, provider)).status).toBe(200)
+      expect((await requestProviderVersions(mirror, provider)).status).toBe(200)
       const responses = [
-        await askDownload(mirror, provider, '1.0.0', CURRENT_PLATFORM),
+        await requestDownloadMetadata(mirror, provider, '1.0.0', CURRENT_PLATFORM),
         await mirror.request(registryArchivePath(provider, '1.0.0', CURRENT_PLATFORM)),
       ]
       for (const response of responses) {
         expect([response.status, response.json().code]).toEqual([502, wrong.code])
         expect(response.json().error).toMatch(wrong.message)
         const line = `${wrong.code}: ${response.json().error}`
-        await expect.poll(() => errorsLogged(mirror)).toContain(line)
+        await expect.poll(() => formatLoggedErrors(mirror)).toContain(line)
       }
       expect(origin.count(`archive ${provider}`)).toBe(0)
 
       if (terraformAvailable() === undefined) return
       await using terraform = await createMirrorWorkspace(mirror, {
-        providers: { wrong: { source: `${HOST}/${provider}` } },
-        cliConfig: registryConfig(mirror.url),
+        providers: { wrong: { source: `${REGISTRY_HOST}/${provider}` } },
+        cliConfig: registryCliConfig(mirror.url),
       })
       const run = await terraform.run(['init'])
       expect(run.code).toBe(1)

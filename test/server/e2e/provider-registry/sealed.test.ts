@@ -2,17 +2,17 @@ import { glob, mkdtempDisposable, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { blobFile, sha256 } from '../../../fixtures/cached-archive.ts'
+import { getBlobFilePath, sha256 } from '../../../fixtures/cached-archive.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { Publication, Release } from '../../../fixtures/origin/release.ts'
+import type { PublishProviderOptions, TestProviderRelease } from '../../../fixtures/origin/release.ts'
 import {
-  askDownload,
-  askVersions,
-  downloadPath,
-  fetchEvidence,
-  fetchPackage,
-  follow,
+  downloadMetadataPath,
+  fetchProviderPackage,
+  fetchVerificationFiles,
+  requestDownloadMetadata,
+  requestProviderVersions,
+  resolveMirrorLink,
 } from '../../../fixtures/registry-client.ts'
 
 /** How the provider registry protocol responds from the cache alone, and how it repairs incomplete records. */
@@ -31,7 +31,9 @@ afterAll(() => origin[Symbol.asyncDispose]())
 
 let published = 0
 /** Publishes a release under a name of its own. */
-async function publish(more: Partial<Publication> = {}): Promise<{ provider: string; release: Release }> {
+async function publish(
+  more: Partial<PublishProviderOptions> = {},
+): Promise<{ provider: string; release: TestProviderRelease }> {
   const provider = `acme/kept-${++published}`
   return { provider, release: await origin.publish({ provider, version: '1.0.0', ...more }) }
 }
@@ -63,11 +65,16 @@ describe('the registry protocol of a sealed mirror', () => {
     await using directory = await createWarmDirectory([provider])
     origin.reset()
     await using mirror = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
-    expect((await askVersions(mirror, provider)).json()).toEqual({
+    expect((await requestProviderVersions(mirror, provider)).json()).toEqual({
       versions: [{ version: '1.0.0', protocols: ['5.7'], platforms: [{ os: 'linux', arch: 'amd64' }] }],
     })
     for (const { platform, sha256 } of release.packages) {
-      const { document, sums, signature, archivePath } = await fetchEvidence(mirror, provider, '1.0.0', platform)
+      const { document, sums, signature, archivePath } = await fetchVerificationFiles(
+        mirror,
+        provider,
+        '1.0.0',
+        platform,
+      )
       expect(document.shasum).toBe(sha256)
       expect(document.signing_keys).toEqual(release.document(platform)?.signing_keys)
       expect(sums.body.equals(release.sums)).toBe(true)
@@ -76,14 +83,14 @@ describe('the registry protocol of a sealed mirror', () => {
       expect(archive.status).toBe(platform === CACHED ? 200 : 404)
     }
     for (const [path, status] of [
-      [downloadPath(provider, '1.0.0', 'plan9_mips'), 404],
-      [downloadPath(provider, '1.1.0', CACHED), 404],
-      [downloadPath('acme/unknown', '1.0.0', CACHED), 404],
+      [downloadMetadataPath(provider, '1.0.0', 'plan9_mips'), 404],
+      [downloadMetadataPath(provider, '1.1.0', CACHED), 404],
+      [downloadMetadataPath('acme/unknown', '1.0.0', CACHED), 404],
     ] as const) {
       const response = await mirror.request(path)
       expect([response.status, response.json().code]).toEqual([status, 'NOT_CACHED'])
     }
-    expect((await askVersions(mirror, 'acme/unknown')).json().code).toBe('NOT_CACHED')
+    expect((await requestProviderVersions(mirror, 'acme/unknown')).json().code).toBe('NOT_CACHED')
     expect(origin.connections).toBe(0)
   })
 
@@ -92,8 +99,10 @@ describe('the registry protocol of a sealed mirror', () => {
     const all = await publish({ packages: true, platforms: [CACHED] })
     await using directory = await createWarmDirectory([some.provider, all.provider])
     await using mirror = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
-    expect((await askDownload(mirror, some.provider, '1.0.0', CACHED)).json()).not.toHaveProperty('packages')
-    const whole = async () => (await askDownload(mirror, all.provider, '1.0.0', CACHED)).json().packages
+    expect((await requestDownloadMetadata(mirror, some.provider, '1.0.0', CACHED)).json()).not.toHaveProperty(
+      'packages',
+    )
+    const whole = async () => (await requestDownloadMetadata(mirror, all.provider, '1.0.0', CACHED)).json().packages
     await expect.poll(whole).toEqual(all.release.document(CACHED)?.packages)
   })
 })
@@ -141,7 +150,7 @@ describe('the "packages" field of an online mirror', () => {
     })
     expect((await mirror.archive(provider, '1.0.0', CACHED)).status).toBe(200)
     // A conflict with the archive itself shows only once its hash is computed.
-    const packages = async () => (await askDownload(mirror, provider, '1.0.0', CACHED)).json().packages
+    const packages = async () => (await requestDownloadMetadata(mirror, provider, '1.0.0', CACHED)).json().packages
     await expect.poll(packages).toEqual(passes ? given : undefined)
     const logged = mirror.logLines.filter(
       ({ msg, release }) => String(msg).includes('"packages"') && String(release).includes(`${provider} `),
@@ -164,11 +173,11 @@ describe('incomplete records', () => {
     }
     {
       await using sealed = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
-      const { document, signature } = await fetchEvidence(sealed, provider, '1.0.0', CACHED)
+      const { document, signature } = await fetchVerificationFiles(sealed, provider, '1.0.0', CACHED)
       expect([document.shasum, signature.status]).toEqual([release.package(CACHED).sha256, 404])
     }
     await using mirror = await startMirror({ origin, directory: directory.path, config: lenient() })
-    const completed = await fetchEvidence(mirror, provider, '1.0.0', CACHED)
+    const completed = await fetchVerificationFiles(mirror, provider, '1.0.0', CACHED)
     expect(completed.signature.body.equals(release.signature ?? Buffer.alloc(0))).toBe(true)
   })
 
@@ -179,25 +188,27 @@ describe('incomplete records', () => {
       await using directory = await createWarmDirectory([provider])
       const keys = Buffer.from(JSON.stringify(release.document(CACHED)?.signing_keys))
       const bytes = { sums: release.sums, signature: release.signature ?? Buffer.alloc(0), keys }[lost]
-      const lose = (mirror: TestMirror) => rm(blobFile(mirror, sha256(bytes)))
+      const lose = (mirror: TestMirror) => rm(getBlobFilePath(mirror, sha256(bytes)))
       {
         await using sealed = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
-        const path = downloadPath(provider, '1.0.0', CACHED)
+        const path = downloadMetadataPath(provider, '1.0.0', CACHED)
         const { shasums_url: sums } = (await sealed.request(path)).json()
         await lose(sealed)
         const response = await sealed.request(path)
         expect([response.status, response.json().code]).toEqual([500, 'STORAGE_FAILED'])
         expect(response.json().error).toContain('checksums or signatures')
-        expect((await sealed.request(follow(path, sums))).status).toBe(lost === 'sums' ? 500 : 200)
+        expect((await sealed.request(resolveMirrorLink(path, sums))).status).toBe(lost === 'sums' ? 500 : 200)
         // The network mirror protocol needs only the recorded verification result.
         expect((await sealed.archive(provider, '1.0.0', CACHED)).status).toBe(200)
       }
       await using mirror = await startMirror({ origin, directory: directory.path, config: lenient() })
-      const found = await fetchPackage(mirror, provider, '1.0.0', CACHED)
+      const found = await fetchProviderPackage(mirror, provider, '1.0.0', CACHED)
       expect(found.sums.body.equals(release.sums)).toBe(true)
       expect(found.document.signing_keys).toEqual(release.document(CACHED)?.signing_keys)
       await lose(mirror)
-      const again = await mirror.request(follow(downloadPath(provider, '1.0.0', CACHED), found.document.shasums_url))
+      const again = await mirror.request(
+        resolveMirrorLink(downloadMetadataPath(provider, '1.0.0', CACHED), found.document.shasums_url),
+      )
       expect(again.body.equals(release.sums)).toBe(true)
     },
   )

@@ -2,17 +2,17 @@ import { glob, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST } from '../../../fixtures/mirror-workspace.ts'
+import { createMirrorWorkspace, REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import {
-  askDownload,
-  askVersions,
-  downloadPath,
-  fetchPackage,
-  registryBase,
+  downloadMetadataPath,
+  fetchProviderPackage,
+  getProviderRegistryUrl,
+  requestDownloadMetadata,
+  requestProviderVersions,
 } from '../../../fixtures/registry-client.ts'
-import { credentialsConfig, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
-import { startTlsFront } from '../../../fixtures/tls-front.ts'
+import { credentialsConfig, formatHostBlock, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { startReverseProxy } from '../../../fixtures/tls-front.ts'
 
 /* With a `host` block, clients send us the token that they have for the origin's host. */
 
@@ -24,8 +24,8 @@ const TRACE = { log: { format: 'json', level: 'trace' } }
 let origin: TestOrigin
 
 beforeAll(async () => {
-  origin = await startOrigin({ tokens: { [HOST]: ORIGIN_TOKEN } })
-  for (const host of [HOST, OTHER]) await origin.publish({ provider: `${host}/acme/widget`, version: '1.0.0' })
+  origin = await startOrigin({ tokens: { [REGISTRY_HOST]: ORIGIN_TOKEN } })
+  for (const host of [REGISTRY_HOST, OTHER]) await origin.publish({ provider: `${host}/acme/widget`, version: '1.0.0' })
 })
 afterAll(() => origin[Symbol.asyncDispose]())
 
@@ -49,11 +49,13 @@ test.skipIf(terraformAvailable() === undefined)(
   "terraform's token for the origin reaches the mirror, but is never forwarded, logged or stored",
   async () => {
     origin.reset()
-    const config = { ...TRACE, listen: { port: 0, tls: 'off' }, origins: { [HOST]: { token: ORIGIN_TOKEN } } }
+    const config = { ...TRACE, listen: { port: 0, tls: 'off' }, origins: { [REGISTRY_HOST]: { token: ORIGIN_TOKEN } } }
     await using mirror = await startMirror({ origin, config })
-    await using proxy = await startTlsFront({ prefix: '/x', target: mirror.url.replace('localhost', '127.0.0.1') })
+    await using proxy = await startReverseProxy({ prefix: '/x', target: mirror.url.replace('localhost', '127.0.0.1') })
     await using terraform = await createMirrorWorkspace(mirror, {
-      cliConfig: hostConfig(HOST, { 'providers.v1': registryBase(proxy.url) }) + credentialsConfig(HOST, CLIENT_TOKEN),
+      cliConfig:
+        formatHostBlock(REGISTRY_HOST, { 'providers.v1': getProviderRegistryUrl(proxy.url) }) +
+        credentialsConfig(REGISTRY_HOST, CLIENT_TOKEN),
       caPem: proxy.caPem,
     })
     const run = await terraform.run(['init'])
@@ -83,15 +85,15 @@ describe("a client's token for the origin", () => {
         expect(JSON.stringify(response.headers) + response.body).not.toContain(CLIENT_TOKEN)
       }
     }
-    const { archivePath } = await fetchPackage(mirror, `${OTHER}/acme/widget`, '1.0.0', 'linux_amd64')
+    const { archivePath } = await fetchProviderPackage(mirror, `${OTHER}/acme/widget`, '1.0.0', 'linux_amd64')
     await expectResponse(archivePath, 200)
-    await expectResponse(downloadPath(`${OTHER}/acme/widget`, '1.0.0', 'linux_amd64'), 200)
-    await expectResponse(downloadPath(`${OTHER}/acme/widget`, '1.0.0', 'plan9_mips'), 404, 'PLATFORM_NOT_FOUND')
+    await expectResponse(downloadMetadataPath(`${OTHER}/acme/widget`, '1.0.0', 'linux_amd64'), 200)
+    await expectResponse(downloadMetadataPath(`${OTHER}/acme/widget`, '1.0.0', 'plan9_mips'), 404, 'PLATFORM_NOT_FOUND')
     await expectResponse('/v1/providers/acme/widget/versions', 404, 'ROUTE_NOT_FOUND')
     await expectResponse('/.well-known/terraform.json', 404, 'ORIGIN_NOT_ALLOWED')
     // This origin requires a token and the mirror has none. It must not try the client's token.
-    expect((await askVersions(mirror, 'acme/widget', { headers })).status).toBe(502)
-    expect((await askDownload(mirror, 'acme/widget', '1.0.0', 'linux_amd64', { headers })).status).toBe(502)
+    expect((await requestProviderVersions(mirror, 'acme/widget', { headers })).status).toBe(502)
+    expect((await requestDownloadMetadata(mirror, 'acme/widget', '1.0.0', 'linux_amd64', { headers })).status).toBe(502)
     expect(origin.requests.filter(({ headers }) => headers.authorization !== undefined)).toEqual([])
     expect(JSON.stringify(origin.requests)).not.toContain('planted')
     await expectTokenNotLeaked(mirror)

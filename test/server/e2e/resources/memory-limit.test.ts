@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { type Download, openDownload } from '../../../fixtures/download.ts'
+import { openDownload, type StreamingDownload } from '../../../fixtures/download.ts'
 import { createMemoryCgroup } from '../../../fixtures/memory-cgroup.ts'
 import { spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { prefers } from '../../../prerequisites.ts'
-import { MAIN } from '../../../programs.ts'
+import { PROGRAM_ENTRY_POINT } from '../../../programs.ts'
 
 const MIB = 1024 * 1024
 const PLATFORM = 'linux_amd64'
@@ -15,18 +15,18 @@ test('with 256 MiB of memory, 200 TLS clients get correct bytes during a fetch, 
     return context.skip()
   })
   await using origin = await startOrigin()
-  const program = cgroup.wrap([process.execPath, '--max-semi-space-size=2', MAIN])
+  const program = cgroup.wrap([process.execPath, '--max-semi-space-size=2', PROGRAM_ENTRY_POINT])
   await using mirror = await spawnMirror({ origin, program })
   expect(await cgroup.processes()).toContain(mirror.child.pid)
   const publish = async (provider: string, archiveBytes: number) => {
     const release = await origin.publish({ provider, version: '1.0.0', platforms: [PLATFORM], archiveBytes })
     const { body, sha256 } = release.package(PLATFORM)
-    const open = async (): Promise<Download> => {
+    const open = async (): Promise<StreamingDownload> => {
       const download = await openDownload(mirror, mirror.archivePath(provider, '1.0.0', PLATFORM))
       download.pause()
       return download
     }
-    const finish = async (download: Download): Promise<void> => {
+    const finish = async (download: StreamingDownload): Promise<void> => {
       download.resume()
       expect(await download.end).toEqual({ bytes: body.size, sha256, complete: true })
     }

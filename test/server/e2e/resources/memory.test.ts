@@ -1,6 +1,6 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import { type Download, openDownload } from '../../../fixtures/download.ts'
+import { openDownload, type StreamingDownload } from '../../../fixtures/download.ts'
 import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
@@ -50,7 +50,7 @@ async function peakDuring(mirror: SpawnedMirror, action: () => Promise<void>): P
 async function downloadConcurrently(mirror: SpawnedMirror, clients: number, bytesPerSecond: number): Promise<void> {
   const path = mirror.archivePath(PROVIDER, '1.0.0', PLATFORM)
   const downloads = await Promise.all(
-    Array.from({ length: clients }, (): Promise<Download> => openDownload(mirror, path, { bytesPerSecond })),
+    Array.from({ length: clients }, (): Promise<StreamingDownload> => openDownload(mirror, path, { bytesPerSecond })),
   )
   for (const { end } of downloads) {
     expect(await end).toEqual({ bytes: archive.body.size, sha256: archive.sha256, complete: true })
@@ -98,7 +98,7 @@ test.runIf(HEAVY)(
     const path = mirror.archivePath(PROVIDER, '1.0.0', PLATFORM)
     await mirror.version(PROVIDER, '1.0.0')
     const before = (await residentBytes(mirror)).now
-    const slow: Download[] = []
+    const slow: StreamingDownload[] = []
     const peak = await peakDuring(mirror, async () => {
       const fast = downloadConcurrently(mirror, 1, 60 * MB)
       for (let client = 0; client < 98; client++) {

@@ -6,27 +6,27 @@ import { connect } from 'node:tls'
 import { gzipSync } from 'node:zlib'
 import { pack } from 'tar-stream'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { openDownload } from '../../../fixtures/download.ts'
-import { GitStage } from '../../../fixtures/git-stage.ts'
+import { GitTestbed } from '../../../fixtures/git-stage.ts'
 import { createMemoryCgroup } from '../../../fixtures/memory-cgroup.ts'
 import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { bufferBody, jsonReply } from '../../../fixtures/origin/reply.ts'
 import { prefers } from '../../../prerequisites.ts'
-import { MAIN } from '../../../programs.ts'
+import { PROGRAM_ENTRY_POINT } from '../../../programs.ts'
 
 const MIB = 1024 * 1024
 const CACHED = ['acme/cached', '1.0.0', 'linux_amd64'] as const
 /** These loads take minutes of CPU time, so they are for `npm run test:large`. */
 const HEAVY = process.env.HEAVY !== undefined
 
-let testbed: GitStage
+let testbed: GitTestbed
 let commit: string
 let sha256: string
 
 beforeAll(async () => {
-  testbed = await GitStage.open()
+  testbed = await GitTestbed.open()
   // Both are more than the kernel buffers for a client that does not read.
   const release = await testbed.origin.publish({
     provider: CACHED[0],
@@ -59,7 +59,7 @@ function gitFetch(haves = ''): string {
 function postGit({ url, caPem: ca }: SpawnedMirror, body: string, clients: DisposableStack) {
   const type = 'application/x-git-upload-pack-request'
   const headers = { 'content-type': type, 'content-encoding': 'gzip', 'git-protocol': 'version=2' }
-  const sent = request(`${url}git/${HOST}/git/acme/net.git/git-upload-pack`, {
+  const sent = request(`${url}git/${REGISTRY_HOST}/git/acme/net.git/git-upload-pack`, {
     method: 'POST',
     ca,
     agent: false,
@@ -76,17 +76,17 @@ const LOADS: Readonly<Record<string, Load>> = {
   'admin requests of 30 MB': (mirror) => {
     const lockFiles = times(30, () => `# ${'x'.repeat(999_000)}\n`)
     const bodies = [true, false].map((dryRun) => JSON.stringify({ dryRun, lockFiles }))
-    return statusesOf(8, (index) => askAdmin(mirror, '/warm', { method: 'POST', body: bodies[index % 2] }))
+    return statusesOf(8, (index) => requestAdmin(mirror, '/warm', { method: 'POST', body: bodies[index % 2] }))
   },
   'admin requests with millions of values': async (mirror) => {
     const body = `{"providers":[${'{},'.repeat(5_000_000)}{}]}`
-    const statuses = await statusesOf(2, () => askAdmin(mirror, '/warm', { method: 'POST', body }))
+    const statuses = await statusesOf(2, () => requestAdmin(mirror, '/warm', { method: 'POST', body }))
     return statuses.filter((status) => status !== 400)
   },
   'dense configuration files': (mirror) => {
     const files = times(10, (index) => [`file${index}.tf`, `locals {\n a${index} = [${'1,'.repeat(490_000)}]\n}\n`])
     const body = { dryRun: true, configuration: Object.fromEntries(files) }
-    return statusesOf(1, () => askAdmin(mirror, '/warm', { method: 'POST', body }))
+    return statusesOf(1, () => requestAdmin(mirror, '/warm', { method: 'POST', body }))
   },
   'module lists of 30 MB': (mirror) => {
     const providers = [{ name: 'aws', namespace: '', source: 'hashicorp/aws', version: '>= 5.0' }]
@@ -95,15 +95,15 @@ const LOADS: Readonly<Record<string, Load>> = {
       modules: [{ versions: times(600, (patch) => ({ version: `1.0.${patch}`, submodules })) }],
     })
     return statusesOf(8, (index) => {
-      testbed.origin.page(HOST, `/v1/modules/acme/large${index}/aws/versions`, reply)
-      return mirror.request(`/v1/modules/${HOST}/acme/large${index}/aws/versions`)
+      testbed.origin.page(REGISTRY_HOST, `/v1/modules/acme/large${index}/aws/versions`, reply)
+      return mirror.request(`/v1/modules/${REGISTRY_HOST}/acme/large${index}/aws/versions`)
     })
   },
   'provider lists of 4 MB': (mirror) => {
     const platforms = times(20, (index) => ({ os: 'linux', arch: `arch${index}` }))
     const reply = jsonReply(200, { versions: times(6_000, (patch) => ({ version: `1.0.${patch}`, platforms })) })
     return statusesOf(16, (index) => {
-      testbed.origin.page(HOST, `/v1/providers/acme/large${index}/versions`, reply)
+      testbed.origin.page(REGISTRY_HOST, `/v1/providers/acme/large${index}/versions`, reply)
       return mirror.index(`acme/large${index}`)
     })
   },
@@ -112,10 +112,10 @@ const LOADS: Readonly<Record<string, Load>> = {
     for (let index = 0; index < 500; index++) tar.entry({ name: `file${index}.tf` }, '# nothing')
     tar.finalize()
     const body = bufferBody(gzipSync(Buffer.concat(await Array.fromAsync(tar as AsyncIterable<Buffer>))))
-    testbed.origin.page(HOST, '/module.tar.gz', { status: 200, headers: {}, body })
+    testbed.origin.page(REGISTRY_HOST, '/module.tar.gz', { status: 200, headers: {}, body })
     return await statusesOf(8, (index) => {
       testbed.origin.publishModule({ module: `acme/small${index}/aws`, version: '1.0.0', location: '/module.tar.gz' })
-      return mirror.request(`/v1/modules/${HOST}/acme/small${index}/aws/1.0.0/archive/module.tar.gz`)
+      return mirror.request(`/v1/modules/${REGISTRY_HOST}/acme/small${index}/aws/1.0.0/archive/module.tar.gz`)
     })
   },
   'git requests of 16 MB': (mirror, clients) =>
@@ -157,14 +157,20 @@ test.runIf(HEAVY).for(CASES)(
       prefers(`permission to create a cgroup (${error.message})`, false)
       return skip()
     })
-    const program = cgroup.wrap(['env', 'MALLOC_ARENA_MAX=2', process.execPath, '--max-semi-space-size=2', MAIN])
+    const program = cgroup.wrap([
+      'env',
+      'MALLOC_ARENA_MAX=2',
+      process.execPath,
+      '--max-semi-space-size=2',
+      PROGRAM_ENTRY_POINT,
+    ])
     await using ended = new AsyncDisposableStack()
     // Git outlives a killed mirror for a moment.
     ended.defer(() => expect.poll(() => cgroup.processes()).toEqual([]))
     await using mirror = await spawnMirror({ ...testbed.options({ log: { level: 'warn', format: 'json' } }), program })
     const download = async () => await (await openDownload(mirror, mirror.archivePath(...CACHED))).end
     await expect.poll(download, { timeout: 120_000 }).toMatchObject({ sha256 })
-    await mirror.request(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)
+    await mirror.request(`/git/${REGISTRY_HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)
 
     using clients = new DisposableStack()
     const statuses = await Promise.all(loads.map((load) => load(mirror, clients))).catch((cause: unknown) => {

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { sha256 } from '../../../fixtures/cached-archive.ts'
-import { blobBytes, DiskWatch } from '../../../fixtures/disk-usage.ts'
+import { DiskUsageMonitor, measureBlobDiskUsage } from '../../../fixtures/disk-usage.ts'
 import { type SpawnedMirror, spawnMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { askModule } from '../../../fixtures/module-client.ts'
+import { requestModuleDownload } from '../../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { zipArchive } from '../../../fixtures/origin/provider-archive.ts'
+import { createZipArchive } from '../../../fixtures/origin/provider-archive.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 import { fileReply } from '../../../fixtures/origin/reply.ts'
 
@@ -72,7 +72,7 @@ async function gauge(mirror: SpawnedMirror, name: string): Promise<number> {
 
 /** The difference between the reported and the actual disk usage, in bytes. */
 async function diskUsageError(mirror: SpawnedMirror): Promise<number> {
-  return (await gauge(mirror, 'terramirror_disk_used_bytes')) - blobBytes(mirror.dataDir)
+  return (await gauge(mirror, 'terramirror_disk_used_bytes')) - measureBlobDiskUsage(mirror.dataDir)
 }
 
 async function arePinnedCached(mirror: SpawnedMirror): Promise<boolean> {
@@ -98,7 +98,7 @@ test.each(process.env.HEAVY === undefined ? ['verified'] : ['verified', 'progres
     // Slow enough that more archives are downloaded concurrently than fit into the cache.
     origin.fault({ kind: 'archive' }, { trickle: 4_000_000 })
 
-    using monitor = new DiskWatch(mirror.dataDir)
+    using monitor = new DiskUsageMonitor(mirror.dataDir)
     const outcomes = await runClients(mirror, 8)
     expect(outcomes.failures).toEqual([])
     expect(outcomes.right).toBe(8 * CLIENTS)
@@ -116,7 +116,7 @@ test.each(process.env.HEAVY === undefined ? ['verified'] : ['verified', 'progres
     await interrupted
     await mirror.start()
     await expect.poll(() => diskUsageError(mirror)).toBe(0)
-    expect(blobBytes(mirror.dataDir)).toBeGreaterThan(0)
+    expect(measureBlobDiskUsage(mirror.dataDir)).toBeGreaterThan(0)
 
     const after = await runClients(mirror, 5)
     expect(after.failures).toEqual([])
@@ -132,11 +132,11 @@ test('modules whose location was just served can still be evicted to make room f
   await using mirror = await startMirror({ origin, config: { archives: { maxSize: '3MB' } } })
   for (let index = 0; index < 10; index++) {
     const module = `acme/large${index}/aws`
-    const zip = await zipArchive({ 'main.tf': Buffer.from(''), 'data.bin': randomBytes(600_000) })
+    const zip = await createZipArchive({ 'main.tf': Buffer.from(''), 'data.bin': randomBytes(600_000) })
     const path = `/files/${module}.zip`
     origin.page(origin.hosts[0] ?? '', path, fileReply(zip.body, zip.sha256))
     origin.publishModule({ module, version: '1.0.0', location: path })
-    const { status, body } = await askModule(mirror, module, '1.0.0')
+    const { status, body } = await requestModuleDownload(mirror, module, '1.0.0')
     expect([status, body.toString()]).toEqual([204, ''])
   }
 })

@@ -4,28 +4,39 @@ import type { ServerResponse } from 'node:http'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
-import { examine } from '../../../../src/doctor/examination.ts'
-import { Laptop } from '../../../client/laptop.ts'
+import { CURRENT_PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
+import { runDiagnostics } from '../../../../src/doctor/examination.ts'
+import { TestLaptop } from '../../../client/laptop.ts'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
-import { GitStage, itemOf, operate } from '../../../fixtures/git-stage.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-stage.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { zipArchive } from '../../../fixtures/origin/provider-archive.ts'
+import { createZipArchive } from '../../../fixtures/origin/provider-archive.ts'
 import { fileReply } from '../../../fixtures/origin/reply.ts'
-import { type ReleaseSite, SITES, startReleaseSite } from '../../../fixtures/release-site.ts'
-import { startTlsFront } from '../../../fixtures/tls-front.ts'
+import { RELEASE_SITE_PATHS, startReleaseSite, type TestReleaseSite } from '../../../fixtures/release-site.ts'
+import { startReverseProxy } from '../../../fixtures/tls-front.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
 import { BASE_ENV } from '../../../programs.ts'
-import { as, documentsOf, HOST, linksOf, tokenEntry, tokenOf } from '../../access/two-teams.ts'
+import {
+  createTokenConfig,
+  fetchDownloadLinks,
+  getMetadataPaths,
+  getTestToken,
+  SHARED_REGISTRY_HOST,
+  withTestToken,
+} from '../../access/two-teams.ts'
 
 type Settings = Record<string, unknown>
 type Fault = (path: string, outgoing: ServerResponse) => unknown
 
-const METADATA_PATHS = documentsOf(`${HOST}/acme`)
-const refsOf = (name: string) => `/git/${HOST}/git/acme/${name}.git/info/refs?service=git-upload-pack`
+const METADATA_PATHS = getMetadataPaths(`${SHARED_REGISTRY_HOST}/acme`)
+const refsOf = (name: string) => `/git/${SHARED_REGISTRY_HOST}/git/acme/${name}.git/info/refs?service=git-upload-pack`
 const BAN = {
-  versions: { [`${HOST}/acme/widget`]: '!= 1.0.0', [`${HOST}/acme/net/aws`]: '!= 1.0.0', terraform: '!= 1.0.0' },
-  git: { exclude: [`${HOST}/git/acme/net`] },
+  versions: {
+    [`${SHARED_REGISTRY_HOST}/acme/widget`]: '!= 1.0.0',
+    [`${SHARED_REGISTRY_HOST}/acme/net/aws`]: '!= 1.0.0',
+    terraform: '!= 1.0.0',
+  },
+  git: { exclude: [`${SHARED_REGISTRY_HOST}/git/acme/net`] },
 }
 const OUTAGES: Record<string, Fault> = {
   'a reset': (_, outgoing) => outgoing.destroy(),
@@ -33,8 +44,8 @@ const OUTAGES: Record<string, Fault> = {
   "a reverse proxy's 404": (_, outgoing) => outgoing.writeHead(404).end('404 page not found'),
 }
 
-let testbed: GitStage
-let site: ReleaseSite
+let testbed: GitTestbed
+let site: TestReleaseSite
 let program: string
 
 /**
@@ -44,19 +55,19 @@ let program: string
 async function startPair(parentSettings: Settings = {}, sidecarSettings: Settings = {}) {
   const opened = new AsyncDisposableStack()
   onTestFinished(() => opened.disposeAsync())
-  const auth = { tokens: { first: tokenEntry('first') } }
+  const auth = { tokens: { first: createTokenConfig('first') } }
   const parentOptions = (more: Settings) =>
     testbed.options({ listen: { port: 0, tls: 'off' }, auth, programs: site.programs, ...parentSettings, ...more })
   const parent = opened.use(await startMirror(parentOptions({})))
   const network: { fault?: Fault | undefined } = {}
   const intercept = (...request: Parameters<Fault>) => Boolean(network.fault?.(...request))
-  const proxy = opened.use(await startTlsFront({ prefix: '/central', target: parent.url, intercept }))
+  const proxy = opened.use(await startReverseProxy({ prefix: '/central', target: parent.url, intercept }))
   const tokenFile = testbed.newPath()
-  await writeFile(tokenFile, `${tokenOf('first')}\n`)
+  await writeFile(tokenFile, `${getTestToken('first')}\n`)
   const options = testbed.options({
     parent: { url: proxy.url, caFile: './origin-ca.pem', tokenFile },
     origins: { '*.example.test': {} },
-    git: { [HOST]: { include: ['**'] } },
+    git: { [SHARED_REGISTRY_HOST]: { include: ['**'] } },
     hosts: {},
     programs: { terraform: { keys: site.programs.terraform.keys } },
     freshness: { versions: '10s', notFound: '10s' },
@@ -74,7 +85,7 @@ async function startPair(parentSettings: Settings = {}, sidecarSettings: Setting
 
 /** Caches version 1.0.0 of everything. Returns every path that serves a part of it. */
 async function fill(sidecar: TestMirror): Promise<string[]> {
-  const links = Object.values(await linksOf(sidecar, `${HOST}/acme`, {}))
+  const links = Object.values(await fetchDownloadLinks(sidecar, `${SHARED_REGISTRY_HOST}/acme`, {}))
   const paths = [...links, METADATA_PATHS.download, METADATA_PATHS.location, program, refsOf('net')]
   expect(await served(sidecar, paths)).toEqual(paths)
   return paths
@@ -87,10 +98,10 @@ async function served(mirror: TestMirror, paths: readonly string[]): Promise<str
 
 describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   beforeAll(async () => {
-    testbed = await GitStage.open()
+    testbed = await GitTestbed.open()
     site = await startReleaseSite()
-    const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# net\n') })
-    testbed.origin.page(HOST, '/files/net.zip', fileReply(body, sha256))
+    const { body, sha256 } = await createZipArchive({ 'main.tf': Buffer.from('# net\n') })
+    testbed.origin.page(SHARED_REGISTRY_HOST, '/files/net.zip', fileReply(body, sha256))
     for (const version of ['1.1.0', '1.0.0']) {
       await testbed.origin.publish({ provider: 'acme/widget', version, platforms: ['linux_amd64', 'linux_arm64'] })
       testbed.origin.publishModule({ module: 'acme/net/aws', version, location: '/files/net.zip' })
@@ -109,7 +120,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       await sidecar.restart()
       expect(await served(sidecar, paths), name).toEqual(paths)
       const uncached = [
-        documentsOf(`${HOST}/other`).index,
+        getMetadataPaths(`${SHARED_REGISTRY_HOST}/other`).index,
         METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
         refsOf('other'),
       ]
@@ -139,7 +150,12 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     testbed.expire()
     await sidecar.restart()
     expect(await served(sidecar, paths)).toEqual([])
-    for (const list of [METADATA_PATHS.index, METADATA_PATHS.versions, METADATA_PATHS.moduleVersions, SITES.terraform])
+    for (const list of [
+      METADATA_PATHS.index,
+      METADATA_PATHS.versions,
+      METADATA_PATHS.moduleVersions,
+      RELEASE_SITE_PATHS.terraform,
+    ])
       expect(new Set((await sidecar.request(list)).body.toString().match(/1\.\d\.0/g))).toEqual(new Set(['1.1.0']))
     await sidecar.stop()
     await rm(join(sidecar.dataDir, 'metadata'), { recursive: true })
@@ -166,7 +182,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       },
       404,
     ],
-    ['revokes the token', { auth: { tokens: { first: tokenEntry('first', { revoked: true }) } } }, 403],
+    ['revokes the token', { auth: { tokens: { first: createTokenConfig('first', { revoked: true }) } } }, 403],
   ])('serves nothing after the parent %s, even during a later outage', async (_, settings, status) => {
     const { sidecar, network, configureParent } = await startPair()
     const paths = [...(await fill(sidecar)), METADATA_PATHS.index, METADATA_PATHS.moduleVersions]
@@ -182,10 +198,10 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   test('uses a new parent token immediately, and the previous one while the token file is being replaced', async () => {
     const { sidecar, tokenFile, configureParent } = await startPair()
     const paths = await fill(sidecar)
-    await configureParent({ auth: { tokens: { second: tokenEntry('second') } } })
+    await configureParent({ auth: { tokens: { second: createTokenConfig('second') } } })
     expect((await sidecar.request(METADATA_PATHS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
     expect((await sidecar.request(refsOf('net'))).status).toBe(403)
-    await writeFile(tokenFile, tokenOf('second'))
+    await writeFile(tokenFile, getTestToken('second'))
     expect((await sidecar.request(refsOf('net'))).headers['terramirror-cache']).toBe('hit')
     expect(await served(sidecar, paths)).toEqual(paths)
     await writeFile(tokenFile, '')
@@ -201,11 +217,12 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { parent, sidecar } = await startPair({ mode: 'sealed' })
     const transfer = async () => {
       const file = `${testbed.newPath()}.tar`
-      expect(await operate(online, 'export', file)).toMatchObject({ code: 0 })
-      expect(await operate(parent, 'import', file)).toMatchObject({ code: 0 })
+      expect(await runAdminCommand(online, 'export', file)).toMatchObject({ code: 0 })
+      expect(await runAdminCommand(parent, 'import', file)).toMatchObject({ code: 0 })
     }
     await transfer()
-    const archive = (version: string, platform: string) => sidecar.archivePath(`${HOST}/acme/widget`, version, platform)
+    const archive = (version: string, platform: string) =>
+      sidecar.archivePath(`${SHARED_REGISTRY_HOST}/acme/widget`, version, platform)
     expect((await sidecar.request(archive('1.0.0', 'linux_amd64'))).status).toBe(200)
     const later = [
       archive('1.0.0', 'linux_arm64'),
@@ -213,27 +230,27 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
     ]
     const others = [
-      documentsOf(`${HOST}/other`).index,
-      documentsOf(`${HOST}/other`).moduleVersions,
+      getMetadataPaths(`${SHARED_REGISTRY_HOST}/other`).index,
+      getMetadataPaths(`${SHARED_REGISTRY_HOST}/other`).moduleVersions,
       program,
       refsOf('other'),
-      `/v1/client/explain/${HOST}/acme/widget?version=~>2.0`,
-      `/v1/client/explain-ref?repository=${itemOf('net')}&ref=v9.0.0`,
+      `/v1/client/explain/${SHARED_REGISTRY_HOST}/acme/widget?version=~>2.0`,
+      `/v1/client/explain-ref?repository=${getGitItemName('net')}&ref=v9.0.0`,
     ]
     for (const path of [...later, ...others]) {
       const { status, headers, json } = await sidecar.request(path)
       expect([status, headers['terramirror-error'] ?? json().code], path).toEqual([404, 'NOT_CACHED'])
     }
-    expect((await operate(parent, 'wanted')).stdout.trim().split('\n')).toEqual([
-      `module ${itemOf('net')} v9.0.0`,
-      `module ${itemOf('other')}`,
-      `module ${HOST}/acme/net/aws 1.1.0`,
-      `module ${HOST}/other/net/aws latest`,
-      `${HOST}/acme/widget 1.0.0 linux_arm64`,
-      `${HOST}/acme/widget 1.1.0 linux_amd64`,
-      `${HOST}/acme/widget ~> 2.0`,
-      `${HOST}/other/widget latest`,
-      `terraform 1.0.0 ${PLATFORM}`,
+    expect((await runAdminCommand(parent, 'wanted')).stdout.trim().split('\n')).toEqual([
+      `module ${getGitItemName('net')} v9.0.0`,
+      `module ${getGitItemName('other')}`,
+      `module ${SHARED_REGISTRY_HOST}/acme/net/aws 1.1.0`,
+      `module ${SHARED_REGISTRY_HOST}/other/net/aws latest`,
+      `${SHARED_REGISTRY_HOST}/acme/widget 1.0.0 linux_arm64`,
+      `${SHARED_REGISTRY_HOST}/acme/widget 1.1.0 linux_amd64`,
+      `${SHARED_REGISTRY_HOST}/acme/widget ~> 2.0`,
+      `${SHARED_REGISTRY_HOST}/other/widget latest`,
+      `terraform 1.0.0 ${CURRENT_PLATFORM}`,
     ])
 
     await served(online, later)
@@ -255,14 +272,14 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
 
   test('never lets exec bypass it and contact an origin directly', async () => {
     const { parent, sidecar, network } = await startPair()
-    const query = `/v1/client/direct?address=${HOST}/acme/widget&version=1.0.0`
-    expect((await parent.request(query, as('first'))).json()).toEqual({ allowed: true })
+    const query = `/v1/client/direct?address=${SHARED_REGISTRY_HOST}/acme/widget&version=1.0.0`
+    expect((await parent.request(query, withTestToken('first'))).json()).toEqual({ allowed: true })
     expect((await sidecar.request(query)).json()).toEqual({ allowed: false })
-    await using laptop = await Laptop.create()
+    await using laptop = await TestLaptop.create()
     await laptop.useMirror(sidecar)
     for (const [name, fault] of Object.entries({ missing: undefined, net: OUTAGES['a 503'] })) {
       network.fault = fault
-      const { stderr } = await laptop.exec(['git', 'clone', `https://${HOST}/git/acme/${name}.git`])
+      const { stderr } = await laptop.exec(['git', 'clone', `https://${SHARED_REGISTRY_HOST}/git/acme/${name}.git`])
       expect(stderr).toContain('remote: terramirror: ')
       expect(stderr).not.toContain('bypass')
     }
@@ -278,7 +295,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     for (const text of ['# first', '# second']) {
       const commit = await repository.commit({ 'main.tf': text })
       repository.git('update-ref', 'refs/pull/7/head', commit)
-      await git('fetch', `https://${HOST}/git/acme/reviewed.git`, 'refs/pull/7/head')
+      await git('fetch', `https://${SHARED_REGISTRY_HOST}/git/acme/reviewed.git`, 'refs/pull/7/head')
       expect(await git('rev-parse', 'FETCH_HEAD')).toBe(commit)
     }
   })
@@ -288,13 +305,22 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     await fill(sidecar)
     await sidecar.stop()
     const { sidecar: moved } = await startPair({}, { dataDir: sidecar.dataDir })
-    expect((await moved.archive(`${HOST}/acme/widget`, '1.0.0', 'linux_arm64')).status).toBe(200)
+    expect((await moved.archive(`${SHARED_REGISTRY_HOST}/acme/widget`, '1.0.0', 'linux_arm64')).status).toBe(200)
   })
 
   test('doctor reports a rejected token, origins that the parent does not offer, and settings without effect', async () => {
-    const { sidecar, tokenFile } = await startPair({}, { origins: { [HOST]: { token: 'own' }, 'tf.acme.test': {} } })
+    const { sidecar, tokenFile } = await startPair(
+      {},
+      { origins: { [SHARED_REGISTRY_HOST]: { token: 'own' }, 'tf.acme.test': {} } },
+    )
     const check = async () => {
-      const findings = await examine({ set: [], cwd: sidecar.directory, env: {}, isOffline: false, providers: [] })
+      const findings = await runDiagnostics({
+        set: [],
+        cwd: sidecar.directory,
+        env: {},
+        isOffline: false,
+        providers: [],
+      })
       return findings.map(({ verdict, text }) => `${verdict} ${text}`).join('\n')
     }
     const report = await check()

@@ -4,15 +4,15 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect } from 'vitest'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
-import { GitStage, operate } from '../../../fixtures/git-stage.ts'
+import { GitTestbed, runAdminCommand } from '../../../fixtures/git-stage.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import type { CommandRun } from '../../../fixtures/run-command.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import type { CommandResult } from '../../../fixtures/run-command.ts'
 import { BASE_ENV } from '../../../programs.ts'
 
 /** An online and a sealed mirror, with their origin. */
-export class AirGap {
-  testbed!: GitStage
+export class AirGapTestbed {
+  testbed!: GitTestbed
   online!: TestMirror
   sealed!: TestMirror
 
@@ -20,8 +20,8 @@ export class AirGap {
   constructor() {
     const opened = new AsyncDisposableStack()
     beforeAll(async () => {
-      this.testbed = opened.use(await GitStage.open())
-      this.online = opened.use(await this.testbed.start({ defaultOrigin: HOST }))
+      this.testbed = opened.use(await GitTestbed.open())
+      this.online = opened.use(await this.testbed.start({ defaultOrigin: REGISTRY_HOST }))
       this.sealed = opened.use(await this.testbed.start({ mode: 'sealed' }))
     })
     afterAll(() => opened.disposeAsync())
@@ -39,7 +39,7 @@ export class AirGap {
 
   /** Runs a command at the online mirror that must succeed, and returns all its output. */
   async run(...args: string[]): Promise<string> {
-    const { code, stdout, stderr } = await operate(this.online, ...args)
+    const { code, stdout, stderr } = await runAdminCommand(this.online, ...args)
     expect(code, stdout + stderr).toBe(0)
     return stdout + stderr
   }
@@ -56,23 +56,27 @@ export class AirGap {
   }
 
   /** Exports a pin set, and imports it with `--strict`. */
-  async transfer(set: string): Promise<CommandRun> {
-    return await operate(this.sealed, 'import', '--strict', await this.export('--pins', set))
+  async transfer(set: string): Promise<CommandResult> {
+    return await runAdminCommand(this.sealed, 'import', '--strict', await this.export('--pins', set))
   }
 
   /** Clones and then checks out a ref, as clients do. Returns the text of `main.tf`. */
   async checkOut(name: string, ref: string, mirror = this.sealed): Promise<string> {
     const directory = this.testbed.newPath()
     const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, this.testbed.directory.path)) }
-    await promisify(execFile)('git', ['clone', '--template=', `https://${HOST}/git/acme/${name}.git`, directory], {
-      env,
-    })
+    await promisify(execFile)(
+      'git',
+      ['clone', '--template=', `https://${REGISTRY_HOST}/git/acme/${name}.git`, directory],
+      {
+        env,
+      },
+    )
     await promisify(execFile)('git', ['checkout', ref], { cwd: directory, env })
     return await readFile(join(directory, 'main.tf'), 'utf8')
   }
 }
 
 /** A configuration that requires the provider `acme/NAME`. */
-export function requires(name: string, version = '>= 1.0.0'): string {
-  return `terraform {\n  required_providers {\n    ${name} = { source = "${HOST}/acme/${name}", version = "${version}" }\n  }\n}\n`
+export function formatProviderRequirement(name: string, version = '>= 1.0.0'): string {
+  return `terraform {\n  required_providers {\n    ${name} = { source = "${REGISTRY_HOST}/acme/${name}", version = "${version}" }\n  }\n}\n`
 }

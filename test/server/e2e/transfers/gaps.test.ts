@@ -1,14 +1,14 @@
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import { describe, expect, test } from 'vitest'
-import { itemOf, operate } from '../../../fixtures/git-stage.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
-import { AirGap, requires } from './air-gap.ts'
+import { getGitItemName, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { AirGapTestbed, formatProviderRequirement } from './air-gap.ts'
 
 const BOTH = ['--platform=linux_amd64', '--platform=darwin_arm64']
-const airGap = new AirGap()
+const airGap = new AirGapTestbed()
 
 async function publishProvider(name: string, ...versions: string[]): Promise<void> {
   for (const version of versions)
@@ -21,13 +21,15 @@ async function publishProvider(name: string, ...versions: string[]): Promise<voi
 
 async function publishModule(name: string, version: string, files: Record<string, string>): Promise<string> {
   await airGap.testbed.publish(`${name}-${version}`, files)
-  const location = `${itemOf(`${name}-${version}`)}.git?ref=v1.0.0`
+  const location = `${getGitItemName(`${name}-${version}`)}.git?ref=v1.0.0`
   airGap.testbed.origin.publishModule({ module: `acme/${name}/aws`, version, location })
   return `--module=acme/${name}/aws@${version}`
 }
 
 async function listWanted(word: string, mirror = airGap.sealed): Promise<string[]> {
-  const { items } = JSON.parse((await operate(mirror, 'wanted', '--json')).stdout) as { items: { line: string }[] }
+  const { items } = JSON.parse((await runAdminCommand(mirror, 'wanted', '--json')).stdout) as {
+    items: { line: string }[]
+  }
   return items.map(({ line }) => line).filter((line) => line.includes(word))
 }
 
@@ -43,17 +45,17 @@ async function exportLinuxOnly(name: string): Promise<string> {
 describe('a newer provider version that lacks a platform', () => {
   test('import --strict fails for a missing platform until it is transferred from the wanted list', async () => {
     const file = await exportLinuxOnly('alpha')
-    const first = await operate(airGap.sealed, 'import', file)
+    const first = await runAdminCommand(airGap.sealed, 'import', file)
     expect(first).toMatchObject({ code: 0, stdout: expect.stringContaining('acme/alpha 1.1.0 lacks darwin_arm64') })
-    expect((await operate(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
+    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
     const list = await airGap.write({ wanted: (await listWanted('alpha')).join('\n') })
     await airGap.pin('wanted', '--from-file', `${list}/wanted`)
     expect((await airGap.transfer('wanted')).code).toBe(0)
-    expect((await operate(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
+    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
   })
 
   test('a missing platform is reported when an older version arrives later, and for each newer version', async () => {
-    await operate(airGap.sealed, 'import', await exportLinuxOnly('zeta'))
+    await runAdminCommand(airGap.sealed, 'import', await exportLinuxOnly('zeta'))
     await publishProvider('zeta', '1.0.1', '1.2.0')
     await airGap.pin('zeta', 'acme/zeta@1.0.1', ...BOTH)
     expect((await airGap.transfer('zeta')).stdout).toContain(
@@ -65,19 +67,19 @@ describe('a newer provider version that lacks a platform', () => {
 
   test('a missing platform is no longer reported after `wanted --clear`', async () => {
     const file = await exportLinuxOnly('beta')
-    expect((await operate(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
-    await operate(airGap.sealed, 'wanted', '--clear')
-    expect((await operate(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
+    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
+    await runAdminCommand(airGap.sealed, 'wanted', '--clear')
+    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
   })
 
   test('a missing platform is reported by the next import if the first import was interrupted', async () => {
     const file = await exportLinuxOnly('gamma')
     await writeFile(`${file}.part`, (await readFile(file)).subarray(0, -1_800))
-    expect((await operate(airGap.sealed, 'import', `${file}.part`)).code).toBe(1)
+    expect((await runAdminCommand(airGap.sealed, 'import', `${file}.part`)).code).toBe(1)
     await airGap.sealed.restart()
-    expect(JSON.parse((await operate(airGap.sealed, 'import', file, '--json')).stdout)).toMatchObject({
+    expect(JSON.parse((await runAdminCommand(airGap.sealed, 'import', file, '--json')).stdout)).toMatchObject({
       items: [{ outcome: 'held' }],
-      gaps: [{ wanted: `${HOST}/acme/gamma 1.1.0 darwin_arm64` }],
+      gaps: [{ wanted: `${REGISTRY_HOST}/acme/gamma 1.1.0 darwin_arm64` }],
     })
   })
 
@@ -85,36 +87,43 @@ describe('a newer provider version that lacks a platform', () => {
     const file = await exportLinuxOnly('delta')
     await airGap.pin('delta-mac', 'acme/delta@1.1.0', '--platform=darwin_arm64')
     expect(
-      (await operate(airGap.sealed, 'import', '--strict', file, await airGap.export('--pins', 'delta-mac'))).code,
+      (await runAdminCommand(airGap.sealed, 'import', '--strict', file, await airGap.export('--pins', 'delta-mac')))
+        .code,
     ).toBe(0)
     await using banning = await airGap.testbed.start({
       mode: 'sealed',
-      policy: { versions: { [`${HOST}/acme/delta`]: '!= 1.1.0' } },
+      policy: { versions: { [`${REGISTRY_HOST}/acme/delta`]: '!= 1.1.0' } },
     })
-    expect((await operate(banning, 'import', '--strict', await airGap.export('--pins', 'delta'), file)).code).toBe(0)
+    expect(
+      (await runAdminCommand(banning, 'import', '--strict', await airGap.export('--pins', 'delta'), file)).code,
+    ).toBe(0)
   })
 
   test('export --strict fails for a missing platform, unless only online clients use that platform', async () => {
     await exportLinuxOnly('epsilon')
     const file = airGap.testbed.newPath()
     for (const selection of ['acme/epsilon', '--pins=epsilon-linux']) {
-      const result = await operate(airGap.online, 'export', file, selection, '--strict')
+      const result = await runAdminCommand(airGap.online, 'export', file, selection, '--strict')
       expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('1.1.0 lacks darwin_arm64') })
     }
     expect(existsSync(file)).toBe(false)
-    expect(await listWanted('epsilon', airGap.online)).toEqual([`${HOST}/acme/epsilon 1.1.0 darwin_arm64`])
+    expect(await listWanted('epsilon', airGap.online)).toEqual([`${REGISTRY_HOST}/acme/epsilon 1.1.0 darwin_arm64`])
     await airGap.run('pin', 'delete', 'epsilon')
     await airGap.export('--pins=epsilon-linux', '--strict')
   })
 })
 
-describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => {
-  const call = (source: string, version?: string) => moduleCalls({ m: { source, ...(version && { version }) } })
+describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', () => {
+  const call = (source: string, version?: string) => formatModuleCalls({ m: { source, ...(version && { version }) } })
 
   test.each([
-    ['provider', requires('needed'), `${HOST}/acme/needed >= 1.0.0 linux_amd64`],
-    ['module', call(`${HOST}/acme/other/aws//db`, '~> 2.0'), `module ${HOST}/acme/other/aws//db ~> 2.0`],
-    ['repository', call(`${itemOf('other')}.git//db?ref=v3`), `module ${itemOf('other')}//db v3`],
+    ['provider', formatProviderRequirement('needed'), `${REGISTRY_HOST}/acme/needed >= 1.0.0 linux_amd64`],
+    [
+      'module',
+      call(`${REGISTRY_HOST}/acme/other/aws//db`, '~> 2.0'),
+      `module ${REGISTRY_HOST}/acme/other/aws//db ~> 2.0`,
+    ],
+    ['repository', call(`${getGitItemName('other')}.git//db?ref=v3`), `module ${getGitItemName('other')}//db v3`],
   ])(
     'export and import report a newer module version that needs a missing %s in a subdirectory',
     async (name, text, line) => {
@@ -131,10 +140,10 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
   )
 
   test("missing dependencies are ignored in a module's examples, new directories and never-working directories", async () => {
-    const old = { 'main.tf': '', 'examples/main.tf': '', 'unused/main.tf': requires('first') }
+    const old = { 'main.tf': '', 'examples/main.tf': '', 'unused/main.tf': formatProviderRequirement('first') }
     await airGap.pin('quiet', await publishModule('quiet', '1.0.0', old))
     await airGap.transfer('quiet')
-    const text = requires('second')
+    const text = formatProviderRequirement('second')
     await airGap.pin(
       'quiet',
       await publishModule('quiet', '1.1.0', {
@@ -157,39 +166,42 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
       await airGap.pin(
         'major',
         'acme/major@1.0.0',
-        await publishModule('major', version, { 'main.tf': requires('major', `>= ${version}`) }),
+        await publishModule('major', version, { 'main.tf': formatProviderRequirement('major', `>= ${version}`) }),
       )
       await airGap.transfer('major')
     }
-    expect(await listWanted('major')).toEqual([`${HOST}/acme/major ~> 1.0, >= 1.5.0 linux_amd64`])
+    expect(await listWanted('major')).toEqual([`${REGISTRY_HOST}/acme/major ~> 1.0, >= 1.5.0 linux_amd64`])
   })
 
   test('import reports a module upgrade that excludes a provider version, and the platforms it then lacks', async () => {
     await publishProvider('raised', '1.0.0', '2.0.0')
     await airGap.pin(
       'raised',
-      await publishModule('raised', '1.0.0', { 'main.tf': requires('raised', '~> 1.0') }),
+      await publishModule('raised', '1.0.0', { 'main.tf': formatProviderRequirement('raised', '~> 1.0') }),
       ...BOTH,
     )
     await airGap.transfer('raised')
-    await airGap.pin('raised', await publishModule('raised', '1.1.0', { 'main.tf': requires('raised', '~> 2.0') }))
+    await airGap.pin(
+      'raised',
+      await publishModule('raised', '1.1.0', { 'main.tf': formatProviderRequirement('raised', '~> 2.0') }),
+    )
     const { stdout } = await airGap.transfer('raised')
     expect(stdout).toContain('roots that lock or require 1.0.0 must upgrade')
-    expect(stdout).toContain(`needs ${HOST}/acme/raised 2.0.0 for darwin_arm64`)
+    expect(stdout).toContain(`needs ${REGISTRY_HOST}/acme/raised 2.0.0 for darwin_arm64`)
   })
 })
 
-describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
+describe.skipIf(findGitHttpBackend() === undefined)('a branch that moves', () => {
   test('missing dependencies are reported when the branch behind a registry module version moves', async () => {
     const repository = await airGap.testbed.publish('floating')
     airGap.testbed.origin.publishModule({
       module: 'acme/floating/aws',
       version: '1.0.0',
-      location: `${itemOf('floating')}.git`,
+      location: `${getGitItemName('floating')}.git`,
     })
     await airGap.pin('floating', '--module=acme/floating/aws')
     await airGap.transfer('floating')
-    await repository.commit({ 'main.tf': requires('anchor') })
+    await repository.commit({ 'main.tf': formatProviderRequirement('anchor') })
     airGap.testbed.expire()
     await airGap.run('refresh', 'acme/floating/aws', '1.0.0')
     expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'floating')).toMatch(/gap: .*acme\/anchor/)
@@ -197,28 +209,35 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
   })
 
   test("a moved branch's missing dependencies are reported even if a nested or earlier one is missing too", async () => {
-    const call = moduleCalls({ m: { source: `${itemOf('pair-inner')}.git?ref=main` } })
+    const call = formatModuleCalls({ m: { source: `${getGitItemName('pair-inner')}.git?ref=main` } })
     const [inner, outer] = [
       await airGap.testbed.publish('pair-inner'),
       await airGap.testbed.publish('pair-outer', { 'call.tf': call }),
     ]
     const transfer = async () => {
-      await airGap.run('warm', itemOf('pair-inner'), itemOf('pair-outer'), '--no-follow-modules', '--pin', 'pair')
+      await airGap.run(
+        'warm',
+        getGitItemName('pair-inner'),
+        getGitItemName('pair-outer'),
+        '--no-follow-modules',
+        '--pin',
+        'pair',
+      )
       return (await airGap.transfer('pair')).stdout
     }
     await transfer()
-    await inner.commit({ 'main.tf': requires('inner') })
-    await outer.commit({ 'main.tf': requires('outer') })
-    expect(await transfer()).toContain(`needs ${HOST}/acme/outer`)
-    await inner.commit({ 'main.tf': requires('later') })
-    expect(await transfer()).toContain(`needs ${HOST}/acme/later`)
+    await inner.commit({ 'main.tf': formatProviderRequirement('inner') })
+    await outer.commit({ 'main.tf': formatProviderRequirement('outer') })
+    expect(await transfer()).toContain(`needs ${REGISTRY_HOST}/acme/outer`)
+    await inner.commit({ 'main.tf': formatProviderRequirement('later') })
+    expect(await transfer()).toContain(`needs ${REGISTRY_HOST}/acme/later`)
   })
 
   test('missing dependencies are also reported for the submodules of a moved branch', async () => {
     const vendor = await airGap.testbed.publish('vendor', { 'envs/test/main.tf': '' })
     const commits = [
       vendor.git('rev-parse', 'HEAD'),
-      await vendor.commit({ 'envs/test/main.tf': requires('vendored') }),
+      await vendor.commit({ 'envs/test/main.tf': formatProviderRequirement('vendored') }),
     ]
     const parent = await airGap.testbed.publish('parent', {
       '.gitmodules': '[submodule "v"]\npath = v\nurl = ../vendor.git\n',
@@ -227,7 +246,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
     for (const commit of commits) {
       parent.git('update-index', '--add', '--cacheinfo', `160000,${commit},v`)
       parent.git('commit', '--quiet', '-m', 'bump')
-      await airGap.pin('parent', itemOf('parent'))
+      await airGap.pin('parent', getGitItemName('parent'))
       output = (await airGap.transfer('parent')).stdout
     }
     expect(output).toMatch(/gap: .* \/\/v\/envs\/test .*acme\/vendored/)
@@ -236,7 +255,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
   test('a moved branch is reported with the dependencies and directories that its new commit lacks', async () => {
     const repository = await airGap.testbed.publish('moving', { 'main.tf': '', 'db/main.tf': '', 'old/main.tf': '' })
     const transfer = async () => {
-      await airGap.pin('moving', `--module=${itemOf('moving')}?ref=main`)
+      await airGap.pin('moving', `--module=${getGitItemName('moving')}?ref=main`)
       return await airGap.transfer('moving')
     }
     await transfer()
@@ -244,10 +263,10 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
     expect(await transfer()).toMatchObject({ code: 0, stdout: expect.stringContaining('acme/moving main moved from') })
 
     repository.git('rm', '--quiet', 'old/main.tf')
-    await repository.commit({ 'db/main.tf': requires('database') })
-    await airGap.run('refresh', itemOf('moving'))
+    await repository.commit({ 'db/main.tf': formatProviderRequirement('database') })
+    await airGap.run('refresh', getGitItemName('moving'))
     for (const output of [
-      await airGap.run('export', airGap.testbed.newPath(), itemOf('moving')),
+      await airGap.run('export', airGap.testbed.newPath(), getGitItemName('moving')),
       (await transfer()).stdout,
     ]) {
       expect(output).toMatch(/gap: .* \/\/db .*acme\/database/)
@@ -256,19 +275,19 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
   })
 })
 
-test.runIf(gitHttpBackend())(
+test.runIf(findGitHttpBackend())(
   'a missing directory is added to the wanted list for a branch, but never for a release tag',
   async () => {
     const repository = await airGap.testbed.publish('named')
     repository.git('tag', 'vpc-1.2.3')
     repository.git('branch', 'v2.0.0')
-    await airGap.pin('named', itemOf('named'))
+    await airGap.pin('named', getGitItemName('named'))
     await airGap.transfer('named')
     for (const ref of ['vpc-1.2.3', 'v2.0.0'])
       await airGap.sealed.request(
-        `/v1/client/explain-ref?${new URLSearchParams({ repository: itemOf('named'), ref, directory: 'new' })}`,
+        `/v1/client/explain-ref?${new URLSearchParams({ repository: getGitItemName('named'), ref, directory: 'new' })}`,
       )
-    const { stdout } = await operate(airGap.sealed, 'wanted')
+    const { stdout } = await runAdminCommand(airGap.sealed, 'wanted')
     expect(stdout.match(/named\/\/new .*/g)).toEqual(['named//new v2.0.0'])
   },
 )

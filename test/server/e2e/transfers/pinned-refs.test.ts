@@ -2,25 +2,25 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
-import type { GitRepository } from '../../../fixtures/git-source-fixture.ts'
-import { damage, itemOf, operate } from '../../../fixtures/git-stage.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../../fixtures/module-client.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import type { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { corruptGitPack, getGitItemName, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
-import { AirGap, requires } from './air-gap.ts'
+import { AirGapTestbed, formatProviderRequirement } from './air-gap.ts'
 
-const ready = gitHttpBackend() !== undefined
-const airGap = new AirGap()
-const source = (name: string, ref?: string) => `--module=${itemOf(name)}${ref ? `?ref=${ref}` : ''}`
+const ready = findGitHttpBackend() !== undefined
+const airGap = new AirGapTestbed()
+const source = (name: string, ref?: string) => `--module=${getGitItemName(name)}${ref ? `?ref=${ref}` : ''}`
 
-async function move(name: string, repository: GitRepository, text: string): Promise<void> {
+async function move(name: string, repository: TestGitRepository, text: string): Promise<void> {
   await repository.commit({ 'main.tf': text })
-  await airGap.run('refresh', itemOf(name))
+  await airGap.run('refresh', getGitItemName(name))
 }
 
 /** Publishes a repository with the branch `fix`, and returns that branch's commit. */
-async function publishBranch(name: string): Promise<[GitRepository, string]> {
+async function publishBranch(name: string): Promise<[TestGitRepository, string]> {
   const repository = await airGap.testbed.publish(name)
   repository.git('checkout', '--quiet', '-b', 'fix')
   const commit = await repository.commit({ 'main.tf': '# fix' })
@@ -39,7 +39,7 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     repository.git('tag', '--force', 'v1')
     repository.git('branch', 'fix/other')
     await airGap.online.restart()
-    await airGap.run('refresh', itemOf('held'))
+    await airGap.run('refresh', getGitItemName('held'))
 
     expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'held', '--strict')).toContain(
       'v1 is exported as it was warmed',
@@ -60,7 +60,7 @@ describe.skipIf(!ready)('the export of a pin set', () => {
       return await airGap.checkOut('teams', 'main')
     }
     expect(await transferTag()).toBe('# one')
-    await operate(airGap.sealed, 'import', await airGap.export(itemOf('teams')))
+    await runAdminCommand(airGap.sealed, 'import', await airGap.export(getGitItemName('teams')))
     expect(await transferTag()).toBe('# two')
   })
 
@@ -83,7 +83,7 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     repository.git('branch', '-D', 'fix')
     repository.git('checkout', '--quiet', '-b', 'trunk')
     await repository.commit({ 'main.tf': '# two' })
-    await operate(airGap.online, 'warm', source('renamed'), source('renamed', 'fix'), '--pin', 'after')
+    await runAdminCommand(airGap.online, 'warm', source('renamed'), source('renamed', 'fix'), '--pin', 'after')
     for (const set of ['after', 'before']) await airGap.transfer(set)
     expect(await airGap.checkOut('renamed', 'HEAD')).toBe('# two')
   })
@@ -93,12 +93,12 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     await airGap.pin('gone', source('gone', 'fix'))
     repository.git('branch', '-D', 'fix')
     repository.git('-c', 'gc.reflogExpire=now', 'gc', '--quiet', '--prune=now')
-    await damage(airGap.online, 'gone')
+    await corruptGitPack(airGap.online, 'gone')
     // Verifying a copy can take longer than a reverse proxy waits, so the response has begun when the damage is found.
-    const first = await operate(airGap.online, 'export', airGap.testbed.newPath(), '--pins', 'gone')
+    const first = await runAdminCommand(airGap.online, 'export', airGap.testbed.newPath(), '--pins', 'gone')
     expect(first).toMatchObject({ code: 1, stderr: expect.stringContaining("check the mirror's log") })
     await expect.poll(() => airGap.online.logText).toContain(`no longer has commit ${commit}`)
-    const result = await operate(airGap.online, 'export', airGap.testbed.newPath(), '--pins', 'gone')
+    const result = await runAdminCommand(airGap.online, 'export', airGap.testbed.newPath(), '--pins', 'gone')
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining(`no longer has commit ${commit}`) })
   })
 })
@@ -113,7 +113,7 @@ describe.skipIf(!ready)('a commit that loses its branch', () => {
     for (const mirror of [airGap.online, airGap.sealed])
       expect(await airGap.checkOut('squashed', commit, mirror)).toBe('# fix')
     await airGap.run('pin', 'delete', 'squashed')
-    await airGap.run('refresh', itemOf('squashed'))
+    await airGap.run('refresh', getGitItemName('squashed'))
     await expect(airGap.checkOut('squashed', commit, airGap.online)).rejects.toThrow('git checkout')
   })
 
@@ -121,7 +121,7 @@ describe.skipIf(!ready)('a commit that loses its branch', () => {
     const [repository, commit] = await publishBranch('overtaken')
     const { id } = JSON.parse(await airGap.run('warm', source('overtaken', commit), '--json', '--quiet'))
     repository.git('branch', '-D', 'fix')
-    await airGap.run('refresh', itemOf('overtaken'))
+    await airGap.run('refresh', getGitItemName('overtaken'))
     await airGap.run('pin', 'set', 'overtaken', '--job', id)
     await airGap.transfer('overtaken')
     expect(await airGap.checkOut('overtaken', commit)).toBe('# fix')
@@ -131,8 +131,8 @@ describe.skipIf(!ready)('a commit that loses its branch', () => {
     const [repository, commit] = await publishBranch('rebased')
     for (const tip of ['fix', 'main']) {
       repository.git('branch', '--force', 'fix', tip)
-      await airGap.run('warm', itemOf('rebased'))
-      await operate(airGap.sealed, 'import', await airGap.export(itemOf('rebased')))
+      await airGap.run('warm', getGitItemName('rebased'))
+      await runAdminCommand(airGap.sealed, 'import', await airGap.export(getGitItemName('rebased')))
     }
     expect([await airGap.checkOut('rebased', 'fix'), await airGap.checkOut('rebased', commit)]).toEqual([
       '# one',
@@ -153,9 +153,9 @@ test.runIf(ready && terraformAvailable())(
       await using workspace = await createWorkspace({ providers: {}, caPem: airGap.online.caPem, cliConfig: '', env })
       await writeFile(
         join(workspace.dir, 'main.tf'),
-        moduleCalls({ m: { source: `${itemOf('forms')}.git?ref=${ref}` } }),
+        formatModuleCalls({ m: { source: `${getGitItemName('forms')}.git?ref=${ref}` } }),
       )
-      const warmed = await operate(airGap.online, 'warm', workspace.dir, '--strict', '--pin', 'forms')
+      const warmed = await runAdminCommand(airGap.online, 'warm', workspace.dir, '--strict', '--pin', 'forms')
       expect(warmed.code, `${ref}: ${warmed.stdout}`).toBe((await workspace.run(['get'])).code)
     }
     await airGap.run('warm', source('forms', orphan))
@@ -167,13 +167,13 @@ describe.skipIf(!ready)('an incomplete warm', () => {
 
   test.each([
     ['a syntax error', 'locals {'],
-    ['a provider that does not exist', requires('absent')],
-    ['a source that is not mirrored', moduleCalls({ m: { source: 's3::https://s3.example.test/m.zip' } })],
+    ['a provider that does not exist', formatProviderRequirement('absent')],
+    ['a source that is not mirrored', formatModuleCalls({ m: { source: 's3::https://s3.example.test/m.zip' } })],
   ])('a warm with %s only adds to its pin set, which is marked incomplete until a warm succeeds', async (_, broken) => {
     const [old, added] = [airGap.testbed.origin.unusedProvider(), airGap.testbed.origin.unusedProvider()]
     for (const provider of [old, added]) await airGap.testbed.origin.publish({ provider, version: '1.0.0' })
     await airGap.pin('partial', old)
-    const warmed = await operate(
+    const warmed = await runAdminCommand(
       airGap.online,
       'warm',
       added,
@@ -181,7 +181,7 @@ describe.skipIf(!ready)('an incomplete warm', () => {
       '--pin',
       'partial',
     )
-    const items = [old, added].map((provider) => `${HOST}/${provider} 1.0.0 linux_amd64`)
+    const items = [old, added].map((provider) => `${REGISTRY_HOST}/${provider} 1.0.0 linux_amd64`)
     expect((await show('partial')).items).toEqual(items.toSorted())
     const file = airGap.testbed.newPath()
     for (const output of [
@@ -190,7 +190,7 @@ describe.skipIf(!ready)('an incomplete warm', () => {
       await airGap.run('export', file, '--pins', 'partial'),
     ])
       expect(output).toContain('incomplete')
-    expect((await operate(airGap.online, 'export', file, '--pins', 'partial', '--strict')).code).toBe(1)
+    expect((await runAdminCommand(airGap.online, 'export', file, '--pins', 'partial', '--strict')).code).toBe(1)
 
     await airGap.pin('partial', added)
     expect((await show('partial')).items).toEqual(items.slice(1))
@@ -200,13 +200,13 @@ describe.skipIf(!ready)('an incomplete warm', () => {
   test('a failed dependency keeps a pinned branch at its earlier commit, but an unmirrored source does not', async () => {
     const repository = await airGap.testbed.publish('failing')
     await airGap.pin('failing', source('failing', 'main'))
-    const elsewhere = moduleCalls({ m: { source: 's3::https://s3.example.test/m.zip' } })
+    const elsewhere = formatModuleCalls({ m: { source: 's3::https://s3.example.test/m.zip' } })
     for (const [text, expected] of [
-      [requires('absent'), '# one'],
+      [formatProviderRequirement('absent'), '# one'],
       [elsewhere, elsewhere],
     ] as const) {
       await repository.commit({ 'main.tf': text })
-      expect((await operate(airGap.online, 'warm', source('failing', 'main'), '--pin', 'failing')).code).toBe(1)
+      expect((await runAdminCommand(airGap.online, 'warm', source('failing', 'main'), '--pin', 'failing')).code).toBe(1)
       await airGap.transfer('failing')
       expect(await airGap.checkOut('failing', 'main')).toBe(expected)
     }

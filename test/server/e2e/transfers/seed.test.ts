@@ -6,47 +6,47 @@ import { buffer } from 'node:stream/consumers'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { examine } from '../../../../src/doctor/examination.ts'
-import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
+import { runDiagnostics } from '../../../../src/doctor/examination.ts'
+import { packExportArchive } from '../../../../src/server/store/disk/directory-archive.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
-import { GitStage, operate } from '../../../fixtures/git-stage.ts'
+import { GitTestbed, runAdminCommand } from '../../../fixtures/git-stage.ts'
 import {
-  type LocalMirror,
-  PROCESS_ENV,
-  prepareFolder,
+  type InProcessTestMirror,
+  MIRROR_PROCESS_ENV,
+  prepareMirrorDirectory,
   startMirror,
   type TestMirror,
 } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { PROGRAM } from '../../../programs.ts'
 
 type Files = Record<string, Buffer | string>
 
-let testbed: GitStage
+let testbed: GitTestbed
 /** Exports of the provider `acme/one`, of `acme/two`, of both with a repository, and of nothing. */
 let one: Buffer, two: Buffer, all: Buffer, empty: Buffer
 
 beforeAll(async () => {
-  testbed = await GitStage.open()
+  testbed = await GitTestbed.open()
   await using online = await testbed.start()
   for (const provider of ['acme/one', 'acme/two']) {
     await testbed.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 100_000 })
     await online.archive(provider, '1.0.0', 'linux_amd64')
   }
-  if (gitHttpBackend()) {
+  if (findGitHttpBackend()) {
     await testbed.publish('net')
     await testbed.clone(online, 'net')
   }
   const exportOf = async (...args: string[]): Promise<Buffer> => {
     const file = testbed.newPath()
-    expect(await operate(online, 'export', file, ...args)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(online, 'export', file, ...args)).toMatchObject({ code: 0 })
     return await readFile(file)
   }
-  one = await exportOf(`${HOST}/acme/one`)
-  two = await exportOf(`${HOST}/acme/two`)
+  one = await exportOf(`${REGISTRY_HOST}/acme/one`)
+  two = await exportOf(`${REGISTRY_HOST}/acme/two`)
   all = await exportOf()
-  empty = await buffer(packDirectory((async function* () {})()))
+  empty = await buffer(packExportArchive((async function* () {})()))
 })
 afterAll(() => testbed[Symbol.asyncDispose]())
 
@@ -64,7 +64,7 @@ async function createSidecar(files: Files, config: Record<string, unknown> = {})
       await utimes(pathOf(name), 0, 0)
     }
   }
-  await prepareFolder(options)
+  await prepareMirrorDirectory(options)
   await write(files)
   return {
     folder: directory,
@@ -72,13 +72,13 @@ async function createSidecar(files: Files, config: Record<string, unknown> = {})
     pathOf,
     write,
     start: () => startMirror(options),
-    async reload(mirror: LocalMirror) {
+    async reload(mirror: InProcessTestMirror) {
       mirror.clearLog()
       await mirror.reload(settings)
       await expect.poll(() => mirror.logText).toMatch(/the seed is imported|could not import the seed/)
     },
     async doctor() {
-      const findings = await examine({
+      const findings = await runDiagnostics({
         file: join(directory, 'config.yaml'),
         set: [],
         cwd: directory,
@@ -155,12 +155,15 @@ describe('the first start with a seed', () => {
     await expect((await createSidecar({}, { shared })).start()).rejects.toThrow('cannot be combined with shared')
   })
 
-  test.runIf(gitHttpBackend())(
+  test.runIf(findGitHttpBackend())(
     'a seed with unconfigured hosts fails with the configuration lines that fix it',
     async () => {
       const sidecar = await createSidecar({ 'a.tar': all }, { git: {}, origins: { 'other.test': {} } })
       const options = { ...sidecar.options, origin: { hosts: [], address: '', caPem: testbed.origin.caPem } }
-      const lines = [`origins: [other.test, ${HOST}]`, `git: { ${HOST}: { include: [git/acme/net] } }`]
+      const lines = [
+        `origins: [other.test, ${REGISTRY_HOST}]`,
+        `git: { ${REGISTRY_HOST}: { include: [git/acme/net] } }`,
+      ]
       await expect(startMirror(options)).rejects.toThrow(lines.join('\n'))
       const findings = await sidecar.doctor()
       for (const line of lines) expect(findings).toContain(line)
@@ -172,7 +175,7 @@ describe('the first start with a seed', () => {
     },
   )
 
-  test.runIf(gitHttpBackend()).each(['SIGKILL', 'SIGTERM'] as const)(
+  test.runIf(findGitHttpBackend()).each(['SIGKILL', 'SIGTERM'] as const)(
     'the mirror does not listen during the seed import, and resumes the import after %s',
     async (signal) => {
       const port = await freePort()
@@ -182,7 +185,7 @@ describe('the first start with a seed', () => {
       await writeFile(git, '#!/bin/sh\n: > "$0.started"\nwhile [ -e "$0" ]; do sleep 0.05; done\nexit 1\n', {
         mode: 0o755,
       })
-      const env = { ...PROCESS_ENV, PATH: `${sidecar.folder}:${process.env.PATH}` }
+      const env = { ...MIRROR_PROCESS_ENV, PATH: `${sidecar.folder}:${process.env.PATH}` }
       using child = spawn(PROGRAM[0], [...PROGRAM.slice(1), 'serve'], { cwd: sidecar.folder, env })
       let log = ''
       child.stderr.on('data', (chunk) => (log += chunk))
@@ -206,8 +209,8 @@ describe('a seed that was already imported', () => {
   test('seed files are recognized by content, so renaming one does not restore a purged item', async () => {
     const sidecar = await createSidecar({ 'a.tar': one })
     await using mirror = await sidecar.start()
-    expect(await operate(mirror, 'purge', `${HOST}/acme/one`, '--yes')).toMatchObject({ code: 0 })
-    expect(await operate(mirror, 'verify')).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/acme/one`, '--yes')).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(mirror, 'verify')).toMatchObject({ code: 0 })
     await rename(sidecar.pathOf('a.tar'), sidecar.pathOf('b.tar'))
     await mirror.restart()
     expect(await listServed(mirror)).toEqual([])

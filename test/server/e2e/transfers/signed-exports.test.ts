@@ -5,37 +5,37 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { examine } from '../../../../src/doctor/examination.ts'
-import { blocksOf, Machine } from '../../../docs/guide.ts'
-import { askAdmin, readToken, targetOf } from '../../../fixtures/admin-client.ts'
-import { GitStage, operate } from '../../../fixtures/git-stage.ts'
+import { runDiagnostics } from '../../../../src/doctor/examination.ts'
+import { readDocsCodeBlocks, SimulatedUserMachine } from '../../../docs/guide.ts'
+import { getAdminEndpoint, readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { GitTestbed, runAdminCommand } from '../../../fixtures/git-stage.ts'
 import {
-  type LocalMirror,
-  prepareFolder,
+  type InProcessTestMirror,
+  prepareMirrorDirectory,
   spawnMirror,
   startMirror,
   type TestMirror,
 } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { mountSmallDisk } from '../../../fixtures/small-disk.ts'
-import { type Gpg, hasGpg, openGpg } from '../../../terraform/verify/gpg-fixture.ts'
+import { createTempGpgKeyring, hasGpg, type TempGpgKeyring } from '../../../terraform/verify/gpg-fixture.ts'
 
 type Files = Record<string, Buffer | string>
 
 const LOCKED = ['--passphrase', 'correct horse']
-let testbed: GitStage
-let gpg: Gpg
+let testbed: GitTestbed
+let gpg: TempGpgKeyring
 let online: TestMirror
 /** Both trust every key but `untrusted`. Nothing is ever imported into `untouched`. */
-let sealed: TestMirror, untouched: LocalMirror
+let sealed: TestMirror, untouched: InProcessTestMirror
 let tar: Buffer, otherTar: Buffer
 let rsa: string, ed25519: string, subkey: string, expired: string, revoked: string, untrusted: string
 let trusted: string[]
 
 describe.runIf(hasGpg)('signed exports', () => {
   beforeAll(async () => {
-    testbed = await GitStage.open()
-    gpg = await openGpg()
+    testbed = await GitTestbed.open()
+    gpg = await createTempGpgKeyring()
     // By default, the agent spends a second on each use of a passphrase.
     await writeFile(join(gpg.home, 'gpg-agent.conf'), 's2k-count 65536\n')
     online = await testbed.start()
@@ -44,8 +44,8 @@ describe.runIf(hasGpg)('signed exports', () => {
       await online.archive(provider, '1.0.0', 'linux_amd64')
     }
     const directory = await writeFiles({})
-    await operate(online, 'export', join(directory, 'all'))
-    await operate(online, 'export', join(directory, 'one'), `${HOST}/acme/one`)
+    await runAdminCommand(online, 'export', join(directory, 'all'))
+    await runAdminCommand(online, 'export', join(directory, 'one'), `${REGISTRY_HOST}/acme/one`)
     tar = await readFile(join(directory, 'all'))
     otherTar = await readFile(join(directory, 'one'))
     await createKeys()
@@ -74,7 +74,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       const directory = await writeFiles({ key: gpg.run('20240701', args()), passphrase: 'correct horse\r\n' })
       const file = join(directory, 'mirror.tar')
       const options = ['--sign-key', join(directory, 'key'), '--passphrase-file', join(directory, 'passphrase')]
-      const { stdout } = await operate(online, 'export', file, ...options, '--json')
+      const { stdout } = await runAdminCommand(online, 'export', file, ...options, '--json')
       expect((await readFile(file)).equals(tar)).toBe(true)
       const status = gpg.run('20990101', ['--status-fd', '1', '--verify', `${file}.asc`, file]).toString()
       expect(status).toMatch(new RegExp(`GOODSIG.*VALIDSIG .* 00 ${JSON.parse(stdout).signer.fingerprint}`, 's'))
@@ -110,7 +110,14 @@ describe.runIf(hasGpg)('signed exports', () => {
       ['a directory', () => ({ key: lockedKey() }), ['--layout', 'mirror'], /a directory cannot be signed/],
     ])('export --sign-key fails and writes nothing with %s', async (_name, files, args, message) => {
       const directory = await writeFiles(files())
-      const run = await operate(online, 'export', join(directory, 'out'), '--sign-key', join(directory, 'key'), ...args)
+      const run = await runAdminCommand(
+        online,
+        'export',
+        join(directory, 'out'),
+        '--sign-key',
+        join(directory, 'key'),
+        ...args,
+      )
       expect(run.stderr).toMatch(message)
       expect(await readdir(directory)).toEqual(['key'])
     })
@@ -120,10 +127,10 @@ describe.runIf(hasGpg)('signed exports', () => {
       const directory = await writeFiles({ key, 'mirror.tar.sig': gpg.sign(otherTar, [ed25519]) })
       const file = join(directory, 'mirror.tar')
       for (const args of [[], ['--sign-key', join(directory, 'key')]]) {
-        const { stderr } = await operate(online, 'export', file, ...args)
+        const { stderr } = await runAdminCommand(online, 'export', file, ...args)
         expect(stderr.match(/\S+(?= is left from an earlier export)/g)).toEqual([`${file}.sig`])
       }
-      expect(await operate(sealed, 'import', file)).toMatchObject({ code: 0 })
+      expect(await runAdminCommand(sealed, 'import', file)).toMatchObject({ code: 0 })
     })
   })
 
@@ -235,7 +242,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       const body = Buffer.from(tar.subarray(0, 4_096)).fill('x', 600, 601).toString('latin1')
       for (const [index, byte] of signature.entries()) {
         const damaged = Buffer.from(signature).fill(byte ^ (1 << (index % 8)), index, index + 1)
-        const { json } = await askAdmin(untouched, `/import?signature=${damaged.toString('base64url')}`, {
+        const { json } = await requestAdmin(untouched, `/import?signature=${damaged.toString('base64url')}`, {
           method: 'POST',
           body,
         })
@@ -245,10 +252,10 @@ describe.runIf(hasGpg)('signed exports', () => {
 
     test('a mirror with trustedExportKeys rejects the import of a directory', async () => {
       const directory = testbed.newPath()
-      await operate(online, 'export', directory, '--layout', 'mirror')
+      await runAdminCommand(online, 'export', directory, '--layout', 'mirror')
       const signature = join(await writeFiles({ sig: gpg.sign(tar, [rsa]) }), 'sig')
       for (const args of [[], ['--signature', signature]])
-        expect(await operate(untouched, 'import', directory, ...args)).toMatchObject({
+        expect(await runAdminCommand(untouched, 'import', directory, ...args)).toMatchObject({
           code: 1,
           stderr: expect.stringContaining('no directories'),
         })
@@ -256,7 +263,7 @@ describe.runIf(hasGpg)('signed exports', () => {
 
     test('a signed import works with the curl command from the manual', async () => {
       const page = await readFile(new URL('../../../../docs/admin-api.md', import.meta.url), 'utf8')
-      const [setUp = ''] = blocksOf('admin-api.md', 'sh')
+      const [setUp = ''] = readDocsCodeBlocks('admin-api.md', 'sh')
       const line = `${/^admin .*\/import.*/m.exec(page)?.[0]} ${/`(--url-query signature.*?)`/.exec(page)?.[1]}`
       await writeFiles({ 'mirror.tar': tar, 'mirror.tar.asc': armored([untrusted, rsa]) }, sealed.directory)
       const script = `${setUp.replace('https://localhost:8444/', sealed.adminUrl)}\n${line}`
@@ -266,19 +273,19 @@ describe.runIf(hasGpg)('signed exports', () => {
 
     test("the air-gap guide's signing commands create an export that the built-in mirror verifies", async () => {
       const env = {
-        TERRAMIRROR_ADMIN_TOKEN: await readToken(online),
+        TERRAMIRROR_ADMIN_TOKEN: await readAdminToken(online),
         GNUPGHOME: gpg.home,
         TERRAMIRROR_CONFIG_DIR: testbed.newPath(),
         TERRAMIRROR_CACHE_DIR: testbed.newPath(),
       }
-      const machine = await Machine.create(testbed.newPath(), env)
-      await operate(online, 'pin', 'set', 'infra', `${HOST}/acme/one`)
+      const machine = await SimulatedUserMachine.create(testbed.newPath(), env)
+      await runAdminCommand(online, 'pin', 'set', 'infra', `${REGISTRY_HOST}/acme/one`)
       await machine.write('passphrase.txt', 'secret\n')
       const batch = 'gpg() { command gpg --batch --pinentry-mode loopback --passphrase secret "$@"; }\n'
       const server = ` --server ${online.adminUrl} --ca-file ${online.dataDir}/trust/ca.pem`
-      await machine.run(batch + blocksOf('air-gapped.md', 'sh', 'Sign your').join('').trimEnd() + server)
+      await machine.run(batch + readDocsCodeBlocks('air-gapped.md', 'sh', 'Sign your').join('').trimEnd() + server)
       await writeFiles(
-        { 'config.yaml': `origins: [${HOST}]\ntrustedExportKeys: ${machine.home}/export-keys.asc\n` },
+        { 'config.yaml': `origins: [${REGISTRY_HOST}]\ntrustedExportKeys: ${machine.home}/export-keys.asc\n` },
         env.TERRAMIRROR_CONFIG_DIR,
       )
       const output = await machine.run(`trap 'terramirror local stop' EXIT
@@ -290,10 +297,10 @@ describe.runIf(hasGpg)('signed exports', () => {
     test('a mirror without trustedExportKeys never reports a signature as verified', async () => {
       const directory = await writeFiles(signed(tar, gpg.sign(tar, [rsa])))
       const file = join(directory, 'a.tar')
-      const beside = await operate(online, 'import', file)
+      const beside = await runAdminCommand(online, 'import', file)
       expect(beside).toMatchObject({ code: 0, stderr: expect.stringContaining(`not verifying ${file}.sig`) })
       expect(beside.stdout).not.toContain('signed')
-      const named = await operate(online, 'import', file, '--signature', `${file}.sig`)
+      const named = await runAdminCommand(online, 'import', file, '--signature', `${file}.sig`)
       expect(named).toMatchObject({ code: 1, stderr: expect.stringContaining('it has no trustedExportKeys') })
     })
   })
@@ -319,7 +326,7 @@ describe.runIf(hasGpg)('signed exports', () => {
 
     test('trustedExportKeys stays in effect if it vanishes from a possibly truncated configuration file', async () => {
       await using mirror = await spawnMirror(testbed.options({ trustedExportKeys: trusted }))
-      await prepareFolder({ ...testbed.options(), directory: mirror.directory })
+      await prepareMirrorDirectory({ ...testbed.options(), directory: mirror.directory })
       await expect.poll(() => mirror.logText).toContain('no longer has the section')
       expect((await importFiles(mirror, { 'a.tar': tar })).stderr).toContain('no signature came')
     })
@@ -366,8 +373,8 @@ describe.runIf(hasGpg)('signed exports', () => {
       expect(await usedMegabytes()).toBeLessThan(1)
       await expect.poll(() => mirror.logText).toContain('that must stay free')
       for (const ending of ['disconnect', 'kill']) {
-        const { send, ...target } = targetOf(mirror)
-        const headers = { authorization: `Bearer ${await readToken(mirror)}`, 'content-type': 'application/x-tar' }
+        const { send, ...target } = getAdminEndpoint(mirror)
+        const headers = { authorization: `Bearer ${await readAdminToken(mirror)}`, 'content-type': 'application/x-tar' }
         const path = `/admin/api/v1/import?signature=${signature.toString('base64url')}`
         const request = send({ ...target, method: 'POST', path, headers }).on('error', () => undefined)
         request.write(randomBytes(5_000_000))
@@ -384,14 +391,14 @@ describe.runIf(hasGpg)('signed exports', () => {
   test('a seed needs the signature beside each export, as doctor predicts', async () => {
     const directory = testbed.newPath()
     const options = { ...testbed.options({ seed: './seed', trustedExportKeys: trusted }), directory }
-    await prepareFolder(options)
+    await prepareMirrorDirectory(options)
     const cases: [Files, RegExp][] = [
       [{ 'a.tar.gz': gzipSync(tar) }, /no signature came/],
       [{ 'a.tar.sig': gpg.sign(otherTar, [rsa]) }, /does not match/],
     ]
     for (const [files, message] of cases) {
       await writeFiles(files, join(directory, 'seed'))
-      const findings = await examine({ set: [], cwd: directory, env: {}, isOffline: true, providers: [] })
+      const findings = await runDiagnostics({ set: [], cwd: directory, env: {}, isOffline: true, providers: [] })
       expect(findings.find(({ check }) => check === 'seed')).toMatchObject({
         verdict: 'problem',
         text: expect.stringMatching(message),
@@ -450,7 +457,7 @@ async function writeFiles(files: Files, directory = testbed.newPath()): Promise<
 
 /** Imports the first of the files. */
 async function importFiles(mirror: TestMirror, files: Files) {
-  return await operate(mirror, 'import', join(await writeFiles(files), String(Object.keys(files)[0])))
+  return await runAdminCommand(mirror, 'import', join(await writeFiles(files), String(Object.keys(files)[0])))
 }
 
 async function lastAudit({ dataDir }: TestMirror): Promise<Record<string, unknown>> {

@@ -2,21 +2,21 @@ import { readdir } from 'node:fs/promises'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { Publication } from '../../../fixtures/origin/release.ts'
+import type { PublishProviderOptions } from '../../../fixtures/origin/release.ts'
 import {
   CURRENT_PLATFORM,
   createWorkspace,
-  hostConfig,
+  formatHostBlock,
   networkMirrorConfig,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
-import { makeOddZips, ODD_TYPE, type OddZip } from '../../../terraform/verify/odd-zips.ts'
+import { makeUnusualZips, UNUSUAL_ZIP_PROVIDER_TYPE, type UnusualZipCase } from '../../../terraform/verify/odd-zips.ts'
 
 const HOST = 'registry.example.test'
 const OTHER = 'other.example.test'
 const WHEN_LISTED = { verification: { signatures: 'whenListed' } }
 
-const zips = await makeOddZips()
+const zips = await makeUnusualZips()
 const unsafe = zips.filter((zip) => zip.unsafe !== undefined)
 const safe = zips.filter((zip) => zip.unsafe === undefined)
 const pathTraversal = zipWith('a name that leaves the folder')
@@ -29,14 +29,14 @@ beforeAll(async () => {
 beforeEach(() => origin.reset())
 afterAll(() => origin[Symbol.asyncDispose]())
 
-function zipWith(name: string): OddZip {
+function zipWith(name: string): UnusualZipCase {
   const found = zips.find((zip) => zip.name === name)
   if (found === undefined) throw new Error(`no such zip: ${name}`)
   return found
 }
 
 /** `bytes` as the one package of a provider; without a key unless told otherwise. */
-function publish(provider: string, { bytes }: OddZip, more: Partial<Publication> = {}) {
+function publish(provider: string, { bytes }: UnusualZipCase, more: Partial<PublishProviderOptions> = {}) {
   const platforms = [CURRENT_PLATFORM]
   return origin.publish({ provider, version: '1.0.0', platforms, archive: () => bytes, key: null, ...more })
 }
@@ -86,7 +86,7 @@ describe('an unsigned archive', () => {
   })
 
   test('an unsafe archive is also rejected if its only checksum is in the download metadata', async () => {
-    const document: Publication['document'] = ({ shasums_url: _, ...rest }) => rest
+    const document: PublishProviderOptions['document'] = ({ shasums_url: _, ...rest }) => rest
     await publish('acme/widget', pathTraversal, { document })
     expect(await requestArchiveStatus(mirror, 'acme/widget')).toEqual([502, 'ARCHIVE_UNSAFE'])
   })
@@ -122,14 +122,14 @@ describe('the same bytes, signed at one origin and unsigned at another', () => {
 describe.skipIf(terraformAvailable() === undefined)('a signed archive', () => {
   test('unusual signed archives are served unchanged, and terraform rejects the same ones as at the origin', async () => {
     await using mirror = await startMirror({ origin })
-    const sourceOf = (i: number) => `${HOST}/case-${i}/${ODD_TYPE}`
+    const sourceOf = (i: number) => `${HOST}/case-${i}/${UNUSUAL_ZIP_PROVIDER_TYPE}`
     for (const [i, zip] of zips.entries()) {
       await publish(sourceOf(i), zip, { key: origin.key })
       const { status, body } = await mirror.archive(sourceOf(i), '1.0.0', CURRENT_PLATFORM)
       expect([status, body.equals(zip.bytes)], zip.name).toEqual([200, true])
     }
     const providers = Object.fromEntries(zips.map((_, i) => [`case-${i}`, { source: sourceOf(i) }]))
-    const direct = { cliConfig: hostConfig(HOST, origin.services()), caPem: origin.caPem }
+    const direct = { cliConfig: formatHostBlock(HOST, origin.services()), caPem: origin.caPem }
     const mirrored = { cliConfig: networkMirrorConfig(mirror.baseUrl), caPem: mirror.caPem }
     for (const route of [direct, mirrored]) {
       await using terraform = await createWorkspace({ providers, ...route })

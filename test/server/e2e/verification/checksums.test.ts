@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import type { JsonDocument, Publication } from '../../../fixtures/origin/release.ts'
+import type { JsonResponseBody, PublishProviderOptions } from '../../../fixtures/origin/release.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const PLATFORMS = ['linux_amd64', 'darwin_arm64', 'windows_amd64']
@@ -27,11 +27,11 @@ beforeEach(() => {
 })
 afterAll(() => opened.disposeAsync())
 
-function publish(publication: Partial<Publication>) {
+function publish(publication: Partial<PublishProviderOptions>) {
   return origin.publish({ provider, version: '1.0.0', platforms: PLATFORMS, ...publication })
 }
 
-function platformsIn(response: Answer): string[] {
+function platformsIn(response: TestMirrorResponse): string[] {
   expect(response.status).toBe(200)
   return Object.keys(response.json().archives)
 }
@@ -39,12 +39,12 @@ function platformsIn(response: Answer): string[] {
 /** Changes the download metadata of one platform only. */
 function onlyFor(
   platform: string,
-  change: (document: JsonDocument) => JsonDocument,
-): NonNullable<Publication['document']> {
+  change: (document: JsonResponseBody) => JsonResponseBody,
+): NonNullable<PublishProviderOptions['document']> {
   return (document, each) => (each === platform ? change(document) : document)
 }
 
-function without(document: JsonDocument, ...keys: string[]): JsonDocument {
+function without(document: JsonResponseBody, ...keys: string[]): JsonResponseBody {
   return Object.fromEntries(Object.entries(document).filter(([key]) => !keys.includes(key)))
 }
 
@@ -75,7 +75,7 @@ describe('the hashes in VERSION.json', () => {
   test('unsigned "packages" hashes are listed if they agree with SHA256SUMS, and dropped otherwise', async () => {
     const release = await publish({ packages: true })
     const withWrongHashes = onlyFor('darwin_arm64', (each) => {
-      const { darwin_arm64, ...others } = each.packages as Record<string, JsonDocument>
+      const { darwin_arm64, ...others } = each.packages as Record<string, JsonResponseBody>
       const hashes = [`zh:${'0'.repeat(64)}`, 'h1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=']
       return { ...each, packages: { ...others, darwin_arm64: { ...darwin_arm64, hashes } } }
     })
@@ -167,7 +167,7 @@ describe('the lookup of an archive in SHA256SUMS', () => {
 })
 
 describe('download metadata without a checksums or signature URL', () => {
-  const blanks: [string, (document: JsonDocument, key: string) => JsonDocument][] = [
+  const blanks: [string, (document: JsonResponseBody, key: string) => JsonResponseBody][] = [
     ['is empty', (document, key) => ({ ...document, [key]: '' })],
     ['is blank', (document, key) => ({ ...document, [key]: '  ' })],
     ['is null', (document, key) => ({ ...document, [key]: null })],

@@ -3,8 +3,8 @@ import { sha256 } from '../../../fixtures/cached-archive.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { RecordedRequest } from '../../../fixtures/origin/origin-request.ts'
-import type { Release } from '../../../fixtures/origin/release.ts'
-import { digestsIn, digestsOf } from '../../../fixtures/release-digests.ts'
+import type { TestProviderRelease } from '../../../fixtures/origin/release.ts'
+import { fetchServedDigests, getOriginDigests } from '../../../fixtures/release-digests.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const MINUTE = 60_000
@@ -22,12 +22,12 @@ describe('a version that the origin re-releases', () => {
   test('a cached version keeps its bytes after a re-release, which is counted and logged with both digests', async () => {
     const first = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
-    expect(await digestsIn(mirror)).toEqual(digestsOf(first))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(first))
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
 
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     clock.advance(24 * 60 * MINUTE)
-    expect(await digestsIn(mirror)).toEqual(digestsOf(first))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(first))
     await expect.poll(() => mirror.metrics()).toMatch(/^terramirror_release_changes_total 1$/m)
     const warnings = mirror.logLines.filter(({ err }) => JSON.stringify(err ?? '').includes('RELEASE_CHANGED'))
     const changes = first.packages.map(({ platform, filename, sha256: held }) => ({
@@ -36,7 +36,7 @@ describe('a version that the origin re-releases', () => {
     }))
     expect(changes.map((change) => expect.objectContaining(change))).toContainEqual(warnings[0])
 
-    expect(await digestsIn(mirror)).toEqual(digestsOf(first))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(first))
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(sha256(archive.body)).toBe(first.package('linux_amd64').sha256)
     // The original's other platforms are no longer available, and the re-release is not substituted for them.
@@ -44,7 +44,7 @@ describe('a version that the origin re-releases', () => {
     expect(other.status).toBe(502)
     expect(other.body.toString()).toContain(first.package('darwin_arm64').sha256)
     await mirror.restart()
-    expect(await digestsIn(mirror)).toEqual(digestsOf(first))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(first))
   })
 
   test.each([
@@ -64,10 +64,10 @@ describe('a version that the origin re-releases', () => {
   test('a re-release is accepted as a whole if no client has installed the version', async () => {
     const first = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
-    expect(await digestsIn(mirror)).toEqual(digestsOf(first))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(first))
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     clock.advance(10 * MINUTE)
-    expect(await digestsIn(mirror)).toEqual(digestsOf(second))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(second))
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(sha256(archive.body)).toBe(second.package('linux_amd64').sha256)
   })
@@ -75,17 +75,17 @@ describe('a version that the origin re-releases', () => {
   test('a re-release is detected at the archive download, even while the cached metadata is fresh', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
-    await digestsIn(mirror)
+    await fetchServedDigests(mirror)
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(sha256(archive.body)).toBe(second.package('linux_amd64').sha256)
-    expect(await digestsIn(mirror)).toEqual(digestsOf(second))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(second))
   })
 })
 
 describe('an origin that mixes the files of an old and a new release', () => {
   /** Serves the old release for the requests that `choose` selects. Returns a function that clears the faults. */
-  function alternate(old: Release, choose: (request: RecordedRequest) => boolean): () => void {
+  function alternate(old: TestProviderRelease, choose: (request: RecordedRequest) => boolean): () => void {
     const faults = old.packages.map(({ platform }) =>
       origin.fault({ kind: 'download', platform, when: choose }, { body: JSON.stringify(old.document(platform)) }),
     )
@@ -96,7 +96,7 @@ describe('an origin that mixes the files of an old and a new release', () => {
     }
   }
 
-  async function publishTwice(): Promise<{ old: Release; current: Release }> {
+  async function publishTwice(): Promise<{ old: TestProviderRelease; current: TestProviderRelease }> {
     const old = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     return { old, current: await origin.publish({ provider: 'acme/widget', version: '1.0.0' }) }
   }
@@ -114,15 +114,15 @@ describe('an origin that mixes the files of an old and a new release', () => {
     const settle = alternate(old, choose)
     const mixed = await mirror.version('acme/widget', '1.0.0')
     if (mixed.status === 200) {
-      const digests = Object.values(await digestsIn(mirror))
-      const known = [old, current].map((release) => Object.values(digestsOf(release)))
+      const digests = Object.values(await fetchServedDigests(mirror))
+      const known = [old, current].map((release) => Object.values(getOriginDigests(release)))
       expect(known.some((each) => digests.every((digest) => each.includes(digest)))).toBe(true)
     } else {
       expect([mixed.status, mixed.json().upstream_status]).toEqual([502, undefined])
     }
     settle()
     clock.advance(MINUTE)
-    expect(await digestsIn(mirror)).toEqual(digestsOf(current))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(current))
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(sha256(archive.body)).toBe(current.package('linux_amd64').sha256)
   })
@@ -132,7 +132,7 @@ describe('an origin that mixes the files of an old and a new release', () => {
     let requests = 0
     const settle = alternate(old, () => requests++ % 2 === 0)
     await using mirror = await startMirror({ origin, now: clock.now })
-    const known = [old, current].map((release) => Object.values(digestsOf(release)))
+    const known = [old, current].map((release) => Object.values(getOriginDigests(release)))
     for (let round = 0; round < 5; round++) {
       const response = await mirror.version('acme/widget', '1.0.0')
       expect([200, 502]).toContain(response.status)
@@ -148,7 +148,7 @@ describe('an origin that mixes the files of an old and a new release', () => {
     clock.advance(MINUTE)
     const settled = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     if (settled.status === 200) {
-      expect((await digestsIn(mirror)).linux_amd64).toBe(sha256(settled.body))
+      expect((await fetchServedDigests(mirror)).linux_amd64).toBe(sha256(settled.body))
     }
   })
 
@@ -156,7 +156,7 @@ describe('an origin that mixes the files of an old and a new release', () => {
     const { old, current } = await publishTwice()
     await using mirror = await startMirror({ origin, now: clock.now })
     const once = origin.fault({ kind: 'sums', times: 1 }, { body: old.sums })
-    expect(await digestsIn(mirror)).toEqual(digestsOf(current))
+    expect(await fetchServedDigests(mirror)).toEqual(getOriginDigests(current))
     expect(once.hitCount).toBe(1)
     expect(origin.count('sums')).toBe(2)
   })

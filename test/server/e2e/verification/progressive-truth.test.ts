@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type DownloadEnd, openDownload } from '../../../fixtures/download.ts'
+import { openDownload, type StreamingDownloadResult } from '../../../fixtures/download.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import type { Behaviour } from '../../../fixtures/origin/fault.ts'
+import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
@@ -34,9 +34,9 @@ function createRandom(seed: number): () => number {
 }
 
 /** One way in which an origin misbehaves with an archive; sometimes none. */
-function misbehave(random: () => number): Behaviour {
+function misbehave(random: () => number): FaultBehavior {
   const fraction = random()
-  const endings: Behaviour[] = [
+  const endings: FaultBehavior[] = [
     {},
     { shortChunked: 1 },
     { torn: fraction },
@@ -54,7 +54,7 @@ function misbehave(random: () => number): Behaviour {
 }
 
 /** Status 0 means a reset before the headers, as for a client that joins a download that has just failed. */
-async function download(path: string, ms: number): Promise<DownloadEnd & { status: number }> {
+async function download(path: string, ms: number): Promise<StreamingDownloadResult & { status: number }> {
   await new Promise((resolve) => setTimeout(resolve, ms))
   try {
     const { status, end } = await openDownload(mirror, path)

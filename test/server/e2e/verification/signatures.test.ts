@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import type { JsonDocument, Publication } from '../../../fixtures/origin/release.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import type { JsonResponseBody, PublishProviderOptions } from '../../../fixtures/origin/release.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const MINUTE = 60_000
@@ -54,13 +54,13 @@ async function countUnsignedVerdicts(): Promise<number> {
 }
 
 /** Replaces `signing_keys` in the download metadata. */
-function withSigningKeys(keys: unknown): Partial<Publication> {
-  return { document: (document: JsonDocument) => ({ ...document, signing_keys: keys }) }
+function withSigningKeys(keys: unknown): Partial<PublishProviderOptions> {
+  return { document: (document: JsonResponseBody) => ({ ...document, signing_keys: keys }) }
 }
 
 describe('expired and revoked signing keys', () => {
   test('a key that expired after signing is accepted with a warning, or rejected with expiredKeys: refuse', async () => {
-    await origin.publish({ provider, version: '1.0.0', key: await createOriginKey({ expired: true }) })
+    await origin.publish({ provider, version: '1.0.0', key: await createOriginSigningKey({ expired: true }) })
     await expectServed(strict)
     expect(strict.logLines.filter(({ level, msg }) => level === 'warn' && /expired/.test(String(msg)))).toHaveLength(1)
     origin.reset()
@@ -69,20 +69,20 @@ describe('expired and revoked signing keys', () => {
   })
 
   test('expiredKeys can be set for a single origin', async () => {
-    await origin.publish({ provider, version: '1.0.0', key: await createOriginKey({ expired: true }) })
+    await origin.publish({ provider, version: '1.0.0', key: await createOriginSigningKey({ expired: true }) })
     const origins = { 'registry.example.test': { verification: { expiredKeys: 'refuse' } } }
     await using mirror = await startMirror({ origin, config: { origins } })
     await expectRejected(mirror, 'SIGNATURE_INVALID')
   })
 
   test('a release that is signed with a revoked key is always rejected', async () => {
-    await origin.publish({ provider, version: '1.0.0', key: await createOriginKey({ revoked: true }) })
+    await origin.publish({ provider, version: '1.0.0', key: await createOriginSigningKey({ revoked: true }) })
     for (const mirror of [strict, lenient]) await expectRejected(mirror, 'SIGNATURE_INVALID')
   })
 })
 
 describe('an origin that lists no key', () => {
-  const absences: [string, Partial<Publication>][] = [
+  const absences: [string, Partial<PublishProviderOptions>][] = [
     ['an empty list', {}],
     ['gpg_public_keys: null', withSigningKeys({ gpg_public_keys: null })],
     ['signing_keys: null', withSigningKeys(null)],
@@ -124,7 +124,7 @@ describe('an origin that lists no key', () => {
   })
 
   test("a platform without keys is omitted if the release's other platforms are signed", async () => {
-    const document = (each: JsonDocument, platform: string): JsonDocument =>
+    const document = (each: JsonResponseBody, platform: string): JsonResponseBody =>
       platform === 'linux_amd64' ? { ...each, signing_keys: null } : each
     await origin.publish({ provider, version: '1.0.0', document })
     const { archives } = (await lenient.version(provider, '1.0.0')).json()
@@ -136,7 +136,7 @@ describe('an origin that lists no key', () => {
 
 describe('an origin that lists keys', () => {
   test.each([1, 2])('a release is always rejected if none of its %i listed keys signed it', async (count) => {
-    const listedKeys = await Promise.all(Array.from({ length: count }, () => createOriginKey()))
+    const listedKeys = await Promise.all(Array.from({ length: count }, () => createOriginSigningKey()))
     await origin.publish({ provider, version: '1.0.0', listedKeys })
     for (const mirror of [strict, lenient]) await expectRejected(mirror, 'SIGNATURE_INVALID')
   })

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type ByteRange, parseByteRange } from '../../../../src/server/http/requests/byte-range.ts'
-import { cpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
 
 const rangeLike = fc
   .tuple(
@@ -38,7 +38,7 @@ it('a byte range round-trips through all three forms of the Range header', () =>
 
 it('a 1 MB Range header is handled quickly', () => {
   for (const text of ['9'.repeat(1e6), '-'.repeat(1e6), ' '.repeat(1e6), '0-1,'.repeat(25e4)]) {
-    expect(cpuMs(() => parseByteRange(`bytes=${text}`, 1_000))).toBeLessThan(2000)
+    expect(measureCpuMs(() => parseByteRange(`bytes=${text}`, 1_000))).toBeLessThan(2000)
   }
 })
 

@@ -4,20 +4,22 @@ import type { AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { callOf, waitInSilence } from '../../../../src/server/http/requests/client-call.ts'
-import type { HttpEnv } from '../../../../src/server/http/requests/exchange.ts'
+import { createClientRequestContext, withoutIdleTimeout } from '../../../../src/server/http/requests/client-call.ts'
+import type { HonoNodeEnv } from '../../../../src/server/http/requests/exchange.ts'
 
 it('a request has a deadline of 8 s, because clients give up after 10 s', async () => {
   vi.useFakeTimers({ toFake: ['performance'] })
   onTestFinished(() => void vi.useRealTimers())
-  const app = new Hono<HttpEnv>().get('/', (context) => context.json(callOf(context, 'mirror').deadline.remainingMs()))
+  const app = new Hono<HonoNodeEnv>().get('/', (context) =>
+    context.json(createClientRequestContext(context, 'mirror').deadline.remainingMs()),
+  )
   expect(await (await app.request('/')).json()).toBe(8_000)
 })
 
 it("the socket's idle timeout is suspended during slow work, and restored afterward", async () => {
   const limits: (number | undefined)[] = []
   await using server = createServer(async (incoming, outgoing) => {
-    await waitInSilence(incoming, () => sleep(600))
+    await withoutIdleTimeout(incoming, () => sleep(600))
     limits.push(incoming.socket.timeout)
     outgoing.end('patience')
   })

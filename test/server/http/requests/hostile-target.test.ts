@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { findHostility } from '../../../../src/server/http/requests/hostile-target.ts'
-import { cpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
+import { findMaliciousUrlReason } from '../../../../src/server/http/requests/hostile-target.ts'
+import { measureCpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
 
 const piece = fc.oneof(
   fc.constantFrom('/', '.', '..', '%', '%2e', '%2E%2e', '%2f', '%00', '%5c', '\\', '?', '#', '%zz', '%ff', 'a', '+'),
@@ -12,7 +12,7 @@ const target = fc.array(piece, { maxLength: 12 }).map((pieces) => `/${pieces.joi
 it('the URL check never throws, and accepted paths decode to safe segments', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string({ unit: 'binary' }), target), (text) => {
-      const reason = findHostility(text)
+      const reason = findMaliciousUrlReason(text)
       if (reason !== undefined) return
       const [path = ''] = text.split('?', 1)
       expect(path.startsWith('/')).toBe(true)
@@ -27,14 +27,14 @@ it('the URL check never throws, and accepted paths decode to safe segments', () 
 
 it('a 1 MB URL is checked quickly', () => {
   for (const text of ['/', '%', '/..', '%2e', '?', 'a']) {
-    expect(cpuMs(() => findHostility(`/${text.repeat(1e6 / text.length)}`))).toBeLessThan(2_000)
+    expect(measureCpuMs(() => findMaliciousUrlReason(`/${text.repeat(1e6 / text.length)}`))).toBeLessThan(2_000)
   }
 })
 
 it('the reason for rejecting a URL never echoes the URL', () => {
   fc.assert(
     fc.property(fc.string({ minLength: 8, unit: 'grapheme-ascii' }), (secret) => {
-      const reason = findHostility(`/../${secret}`) ?? ''
+      const reason = findMaliciousUrlReason(`/../${secret}`) ?? ''
       expect(reason).not.toBe('')
       expect(reason).not.toContain(secret)
     }),
@@ -61,7 +61,7 @@ describe('malicious request targets', () => {
     ['no characters', ''],
     ['overlong text', `/${'a'.repeat(2_048)}`],
   ])('a request target with %s is rejected', (_, text) => {
-    expect(findHostility(text)).toBeTypeOf('string')
+    expect(findMaliciousUrlReason(text)).toBeTypeOf('string')
   })
 })
 
@@ -78,6 +78,6 @@ describe('safe request targets', () => {
     '/v1/providers/hashicorp/aws/versions?q=../%00',
     `/${'a'.repeat(2_047)}`,
   ])('the request target %s is accepted', (text) => {
-    expect(findHostility(text)).toBeUndefined()
+    expect(findMaliciousUrlReason(text)).toBeUndefined()
   })
 })

@@ -5,9 +5,9 @@ import { createServer as createHttpsServer, get as getSecure } from 'node:https'
 import { type AddressInfo, connect } from 'node:net'
 import { afterAll, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { type BodySource, writeBlob } from '../../../../src/server/http/responses/blob-body.ts'
+import { type ResponseBodySource, streamBlobToResponse } from '../../../../src/server/http/responses/blob-body.ts'
 import type { OpenBlob } from '../../../../src/server/store/blob-store.ts'
-import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
+import { createTestCa } from '../../../fixtures/tls-fixture.ts'
 
 const MIB = 1024 * 1024
 
@@ -46,7 +46,7 @@ interface BlobServer extends AsyncDisposable {
 
 /** Serves `blobs` by the number in the path. */
 async function serve(
-  blobs: readonly (BodySource & { size: number; onRequest?(): void })[],
+  blobs: readonly (ResponseBodySource & { size: number; onRequest?(): void })[],
   tls?: { cert: string; key: string },
   part?: { start: number; end: number },
 ): Promise<BlobServer> {
@@ -61,7 +61,7 @@ async function serve(
     const onSent = (bytes: number): void => {
       sent += bytes
     }
-    const error = await writeBlob(response, blob, { start, end, onSent }).then(
+    const error = await streamBlobToResponse(response, blob, { start, end, onSent }).then(
       () => undefined,
       (reason: unknown) => reason,
     )
@@ -111,7 +111,7 @@ describe('streaming a blob as a response body', () => {
   })
 
   it.each(['http', 'https'])('twenty concurrent clients each get their own blob intact over %s', async (scheme) => {
-    const ca = scheme === 'https' ? await createTestAuthority() : undefined
+    const ca = scheme === 'https' ? await createTestCa() : undefined
     const contents = Array.from({ length: 20 }, () => randomBytes(MIB + 12_345))
     await using server = await serve(
       contents.map((bytes) => createBlob(bytes)),
@@ -212,7 +212,7 @@ describe('concurrent downloads of the same file', () => {
     Promise.all(Array.from({ length: CLIENTS }, () => download(port, '/0', ca).then(sha256)))
 
   it.each(['http', 'https'])('downloads of the same file share their disk reads over %s', async (scheme) => {
-    const ca = scheme === 'https' ? await createTestAuthority() : undefined
+    const ca = scheme === 'https' ? await createTestCa() : undefined
     const blob = createSharedBlob(randomBytes(3 * MIB + 5))
     await using server = await serve([blob], await ca?.issue(['localhost']))
     expect(await downloadAll(server.port, ca?.caPem)).toEqual(Array(CLIENTS).fill(blob.digest))
@@ -280,7 +280,7 @@ describe('more concurrent downloads than pooled buffers', () => {
       return origin.promise
     }
     const { fileId: _, ...unfinished } = blob
-    const arriving: BodySource & { size: number } = {
+    const arriving: ResponseBodySource & { size: number } = {
       ...unfinished,
       whenReadable,
       read: (...call) => whenReadable().then(() => blob.read(...call)),

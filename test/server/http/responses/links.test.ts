@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
-  archiveLink,
-  discoveryLinks,
-  downloadLinks,
-  NETWORK_MIRROR_BASE,
-  PROVIDER_REGISTRY_BASE,
+  buildProviderDownloadLinks,
+  buildServiceDiscoveryLinks,
+  formatProviderArchiveLink,
+  NETWORK_MIRROR_BASE_PATH,
+  PROVIDER_REGISTRY_BASE_PATH,
 } from '../../../../src/server/http/responses/links.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
@@ -29,7 +29,7 @@ describe('provider archive links', () => {
     fc.assert(
       fc.property(type, version, platform, (each, number, where) => {
         const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: each })
-        expect(archiveLink(address, number, where)).toMatch(/^(?:[A-Za-z0-9._~/-]|%[0-9A-F]{2})+$/)
+        expect(formatProviderArchiveLink(address, number, where)).toMatch(/^(?:[A-Za-z0-9._~/-]|%[0-9A-F]{2})+$/)
       }),
     )
   })
@@ -40,7 +40,7 @@ describe('provider archive links', () => {
         const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: each })
         const directory = `https://user:pw@mirror.example${prefix}/providers/registry.example.test/acme/${encodeURIComponent(each)}/`
         for (const spelling of [number, encodeURIComponent(number)]) {
-          const resolved = new URL(archiveLink(address, number, where), `${directory}${spelling}.json`)
+          const resolved = new URL(formatProviderArchiveLink(address, number, where), `${directory}${spelling}.json`)
           expect(resolved.href.startsWith(directory)).toBe(true)
           const [inPath = '', inPlatform, name = '', ...rest] = resolved.href.slice(directory.length).split('/')
           expect(parseVersion(decodeURIComponent(inPath))).toBe(number)
@@ -54,7 +54,7 @@ describe('provider archive links', () => {
 
   it('an archive link ends with the conventional provider file name', () => {
     const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: 'widget' })
-    expect(archiveLink(address, assertVersion('1.0.0+b'), parsePlatform('linux_amd64'))).toBe(
+    expect(formatProviderArchiveLink(address, assertVersion('1.0.0+b'), parsePlatform('linux_amd64'))).toBe(
       '1.0.0%2Bb/linux_amd64/terraform-provider-widget_1.0.0%2Bb_linux_amd64.zip',
     )
   })
@@ -69,7 +69,10 @@ describe('the links in download metadata', () => {
       fc.property(type, version, platform, prefixes, (each, number, where, prefix) => {
         const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: each })
         const base = `https://user:pw@mirror.example${prefix}/v1/providers/registry.example.test/acme/${encodeURIComponent(each)}/`
-        const links = downloadLinks({ address, version: number, platform: where }, { sums: digest, signature: digest })
+        const links = buildProviderDownloadLinks(
+          { address, version: number, platform: where },
+          { sums: digest, signature: digest },
+        )
         for (const spelling of [number, encodeURIComponent(number)]) {
           const directory = `${base}${spelling}/`
           for (const [name, link] of Object.entries(links)) {
@@ -86,7 +89,7 @@ describe('the links in download metadata', () => {
   it('the link to a missing signature has "none" in place of a digest', () => {
     const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: 'widget' })
     const id = { address, version: assertVersion('1.0.0'), platform: parsePlatform('linux_amd64') }
-    expect(downloadLinks(id, { sums: digest })).toEqual({
+    expect(buildProviderDownloadLinks(id, { sums: digest })).toEqual({
       archive: '../../archives/linux_amd64/terraform-provider-widget_1.0.0_linux_amd64.zip',
       sums: `../../checksums/${digest}/terraform-provider-widget_1.0.0_SHA256SUMS`,
       signature: '../../checksums/none/terraform-provider-widget_1.0.0_SHA256SUMS.sig',
@@ -95,13 +98,13 @@ describe('the links in download metadata', () => {
 })
 
 it('service URLs are relative to the discovery document, and point to the given origin', () => {
-  const { providers, modules } = discoveryLinks(parseHostname('registry.example.test:8443'), '../')
+  const { providers, modules } = buildServiceDiscoveryLinks(parseHostname('registry.example.test:8443'), '../')
   const discovery = 'https://mirror.example/behind/.well-known/terraform.json'
   expect(new URL(providers, discovery).pathname).toBe('/behind/v1/providers/registry.example.test%3A8443/')
   expect(new URL(modules, discovery).pathname).toBe('/behind/v1/modules/registry.example.test%3A8443/')
 })
 
 it("the protocols' base paths end with the slash that clients need", () => {
-  expect(PROVIDER_REGISTRY_BASE).toMatch(/^\/.*\/$/)
-  expect(NETWORK_MIRROR_BASE).toMatch(/^\/.*\/$/)
+  expect(PROVIDER_REGISTRY_BASE_PATH).toMatch(/^\/.*\/$/)
+  expect(NETWORK_MIRROR_BASE_PATH).toMatch(/^\/.*\/$/)
 })

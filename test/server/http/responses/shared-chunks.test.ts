@@ -2,11 +2,11 @@ import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BufferPool } from '../../../../src/server/http/responses/buffer-pool.ts'
-import { SharedChunks } from '../../../../src/server/http/responses/shared-chunks.ts'
+import { SharedChunkCache } from '../../../../src/server/http/responses/shared-chunks.ts'
 
 /** Three buffers. The content of a chunk is its key; the key `bad` cannot be read. */
 function create() {
-  const chunks = new SharedChunks(new BufferPool({ buffers: 3, bufferBytes: 16 }), { maxReserved: 2 })
+  const chunks = new SharedChunkCache(new BufferPool({ buffers: 3, bufferBytes: 16 }), { maxReserved: 2 })
   const reads: unknown[] = []
   const get = (key: string | undefined) =>
     chunks.get(key, async (buffer) => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { addDefaultOrigin } from '../../../../src/server/http/routes/default-origin.ts'
+import { addDefaultOriginToPath } from '../../../../src/server/http/routes/default-origin.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 
 const ORIGIN = parseHostname('registry.example.test:8443')
@@ -22,13 +22,13 @@ const MODULE_PATHS = [
 
 describe.each([...PROVIDER_PATHS, ...MODULE_PATHS])('the registry path %s%s', (base, path) => {
   it('gets the default origin inserted if it names no origin', () => {
-    expect(addDefaultOrigin(base + path, () => ORIGIN)).toBe(`${base}registry.example.test%3A8443/${path}`)
+    expect(addDefaultOriginToPath(base + path, () => ORIGIN)).toBe(`${base}registry.example.test%3A8443/${path}`)
   })
 
   it.each(['registry.terraform.io', 'localhost', 'host.example:8443'])(
     'is unchanged if it already names the origin %s',
     (host) => {
-      expect(addDefaultOrigin(`${base}${host}/${path}`, () => ORIGIN)).toBe(`${base}${host}/${path}`)
+      expect(addDefaultOriginToPath(`${base}${host}/${path}`, () => ORIGIN)).toBe(`${base}${host}/${path}`)
     },
   )
 })
@@ -41,5 +41,5 @@ it.each([
   '/v1/modules/acme/net/aws',
   '/v1/modules/acme/net/aws/1.0.0',
 ])('%s is not a registry protocol path, so no default origin is added', (path) => {
-  expect(addDefaultOrigin(path, () => ORIGIN)).toBe(path)
+  expect(addDefaultOriginToPath(path, () => ORIGIN)).toBe(path)
 })

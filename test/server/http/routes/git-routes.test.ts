@@ -6,23 +6,23 @@ import { gzipSync } from 'node:zlib'
 import { Hono } from 'hono'
 import { expect, it, onTestFinished } from 'vitest'
 import { createPublicListener } from '../../../../src/server/http/public-listener.ts'
-import type { HttpEnv } from '../../../../src/server/http/requests/exchange.ts'
-import { createGitRoutes, GIT_BASE } from '../../../../src/server/http/routes/git-routes.ts'
-import type { Repositories } from '../../../../src/server/mirror/repositories/repositories.ts'
-import { openToAll } from '../open-gate.ts'
+import type { HonoNodeEnv } from '../../../../src/server/http/requests/exchange.ts'
+import { createGitRoutes, GIT_BASE_PATH } from '../../../../src/server/http/routes/git-routes.ts'
+import type { GitRepositoryService } from '../../../../src/server/mirror/repositories/repositories.ts'
+import { noAuthListenerParts } from '../open-gate.ts'
 
 const REFS = 'GET /git/git.example.test/acme/net.git/info/refs?service=git-upload-pack HTTP/1.1\r\nHost: x\r\n\r\n'
 const PACK = 'POST /git/git.example.test/acme/net.git/git-upload-pack HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n'
 const CLIENTS = 5
 
-async function serve(repositories: Partial<Repositories>, maxStallMs?: number): Promise<Server> {
-  const find: Repositories['find'] = async (_view, address) => address
-  const app = new Hono<HttpEnv>().route(
-    GIT_BASE,
-    createGitRoutes({ find, ...repositories } as Repositories, { maxStallMs }),
+async function serve(repositories: Partial<GitRepositoryService>, maxStallMs?: number): Promise<Server> {
+  const find: GitRepositoryService['find'] = async (_view, address) => address
+  const app = new Hono<HonoNodeEnv>().route(
+    GIT_BASE_PATH,
+    createGitRoutes({ find, ...repositories } as GitRepositoryService, { maxStallMs }),
   )
   const listener = createPublicListener(app, {
-    ...openToAll,
+    ...noAuthListenerParts,
     recorder: { end: () => undefined },
     findRejection: () => undefined,
   })
@@ -57,7 +57,7 @@ async function* endless(): AsyncGenerator<Buffer> {
 
 it('the connection is closed if a git client stops reading its pack', async () => {
   const ended = Promise.withResolvers<string>()
-  const serveUploadPack: Repositories['serveUploadPack'] = (_view, _address, _request, send) =>
+  const serveUploadPack: GitRepositoryService['serveUploadPack'] = (_view, _address, _request, send) =>
     send(endless()).catch(() => ended.resolve('ended'))
   const { client } = await connectTo(await serve({ serveUploadPack }, 200))
   client.write(PACK)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { currentPath, Manual } from '../../../../src/server/http/routes/manual.ts'
+import { InstalledManual, resolveMovedManualPage } from '../../../../src/server/http/routes/manual.ts'
 import { renderMarkdown } from '../../../../src/server/ui/markdown.ts'
 
 /** The pages that mirrors have served below `/docs/`. People link to them, so names are only ever added here. */
@@ -21,12 +21,12 @@ const PUBLISHED = `
   .split(/\s+/)
   .map((name) => `docs/${name}.md`)
 
-const manual = await Manual.open(new URL('../../../../', import.meta.url))
+const manual = await InstalledManual.open(new URL('../../../../', import.meta.url))
 
 test.each(PUBLISHED)('the published manual URL %s still leads to an existing page and section', async (path) => {
   const text = (await manual.read(path))?.toString() ?? ''
   expect(text).toMatch(/^# /)
-  const [, section] = currentPath(path).split('#')
+  const [, section] = resolveMovedManualPage(path).split('#')
   if (section === undefined) return
   const { headings } = renderMarkdown(text, { isServed: () => true, topLevel: 1, idPrefix: '' })
   expect(headings.map(({ id }) => id)).toContain(section)

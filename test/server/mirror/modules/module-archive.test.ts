@@ -2,13 +2,13 @@ import { createHash } from 'node:crypto'
 import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
-import type { ModuleTree } from '../../../../src/server/upstream/module-upstream.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
+import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 
 const NEVER = new AbortController().signal
 
-function tree(files: Record<string, string>, chunkBytes = 1_000_000): ModuleTree {
+function tree(files: Record<string, string>, chunkBytes = 1_000_000): ModuleFileTree {
   return {
     revision: { kind: 'archive', digest: '' },
     notes: [],
@@ -26,7 +26,7 @@ async function* chunks(bytes: Buffer, length: number): AsyncGenerator<Buffer> {
   for (let start = 0; start < bytes.length; start += length) yield bytes.subarray(start, start + length)
 }
 
-async function pack(module: ModuleTree) {
+async function pack(module: ModuleFileTree) {
   const blobs = new MemoryBlobStore()
   await using blob = await blobs.create()
   const packed = await packModule(module, blob, NEVER)
@@ -54,7 +54,7 @@ test('tar extracts a packed module with its contents, modes, and long or non-ASC
   const tar = gunzipSync(bytes)
   expect(packed.tarDigest).toBe(createHash('sha256').update(tar).digest('hex'))
   expect(packed.unpackedBytes).toBe(Object.values(FILES).reduce((sum, text) => sum + Buffer.byteLength(text), 0))
-  await using directory = await SourceFolder.create({ 'x.tar.gz': '' })
+  await using directory = await TempSourceDirectory.create({ 'x.tar.gz': '' })
   const { writeFile, readFile, stat } = await import('node:fs/promises')
   await writeFile(`${directory.path}/x.tar.gz`, bytes)
   directory.run('tar', '-xzf', 'x.tar.gz')

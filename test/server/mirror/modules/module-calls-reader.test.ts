@@ -7,7 +7,7 @@ import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/pa
 import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
-import { recordingLog } from '../parts-fixture.ts'
+import { createRecordingLog } from '../parts-fixture.ts'
 
 /** Turns each line `module SOURCE [VERSION]` or `provider ADDRESS [CONSTRAINT]` into a block. */
 function toHcl(text: string): string {
@@ -36,7 +36,7 @@ async function pack(blobs: MemoryBlobStore, files: Readonly<Record<string, strin
 function createReader() {
   const blobs = new MemoryBlobStore()
   const records = new MemoryRecordStore()
-  const { log, lines } = recordingLog()
+  const { log, lines } = createRecordingLog()
   const opened = vi.spyOn(blobs, 'open')
   const create = () => new ModuleCallsReader({ blobs, records, log, shutdown: new AbortController().signal })
   const hold = async (files: Readonly<Record<string, string | Buffer>>, subfolder = ''): Promise<ModuleRecord> =>

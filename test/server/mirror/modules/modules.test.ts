@@ -1,76 +1,80 @@
 import { describe, expect, it } from 'vitest'
-import { withLock } from '../locked-writes.ts'
-import { everything, failureOf, freshness, newCall } from '../parts-fixture.ts'
-import { createModuleParts, moduleId, outage } from '../scripted-module-upstream.ts'
+import { withVersionLock } from '../locked-writes.ts'
+import { captureRejection, createTestContext, testFreshness, unrestrictedView } from '../parts-fixture.ts'
+import { createAcmeModuleId, createModuleTestParts, moduleHostUnreachableError } from '../scripted-module-upstream.ts'
 
-const net = moduleId('net')
+const net = createAcmeModuleId('net')
 
 describe('slow module fetches', () => {
   it('a slow module fetch returns MODULE_PENDING at the deadline, and finishes in the background', async () => {
-    const { modules, upstream } = createModuleParts()
+    const { modules, upstream } = createModuleTestParts()
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
-    expect(await failureOf(modules.get(everything, net, newCall(50)))).toMatchObject({ code: 'MODULE_PENDING' })
+    expect(await captureRejection(modules.get(unrestrictedView, net, createTestContext(50)))).toMatchObject({
+      code: 'MODULE_PENDING',
+    })
     gate.resolve()
     await modules.idle()
-    expect(await modules.get(everything, net, newCall())).toMatchObject({ outcome: 'hit' })
+    expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'hit' })
     expect(upstream.opened).toBe(1)
   })
 
   it("a module's download location is returned while its archive is still being fetched", async () => {
-    const { modules, upstream } = createModuleParts()
+    const { modules, upstream } = createModuleTestParts()
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
-    const located = await modules.locate(everything, net, newCall(50))
+    const located = await modules.locate(unrestrictedView, net, createTestContext(50))
     expect(located).toEqual({ value: { subfolder: 'sub', digest: undefined }, outcome: 'miss' })
-    const opening = modules.openLatestArchive(everything, net, newCall())
+    const opening = modules.openLatestArchive(unrestrictedView, net, createTestContext())
     gate.resolve()
     await using archive = (await opening).value
     expect(archive.size).toBeGreaterThan(0)
-    expect((await modules.locate(everything, net, newCall())).value.digest).toBe(archive.digest)
+    expect((await modules.locate(unrestrictedView, net, createTestContext())).value.digest).toBe(archive.digest)
     expect(upstream.opened).toBe(1)
   })
 
   it('a failed background fetch of a module is reported to retrying clients, and repeated later', async () => {
-    const { modules, upstream, clock } = createModuleParts()
+    const { modules, upstream, clock } = createModuleTestParts()
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
-    await failureOf(modules.get(everything, net, newCall(50)))
-    gate.reject(outage())
+    await captureRejection(modules.get(unrestrictedView, net, createTestContext(50)))
+    gate.reject(moduleHostUnreachableError())
     await modules.idle()
     for (let attempt = 0; attempt < 3; attempt++)
-      expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
+      expect(await captureRejection(modules.get(unrestrictedView, net, createTestContext()))).toMatchObject({
         code: 'UPSTREAM_UNREACHABLE',
       })
     expect(upstream.opened).toBe(1)
     upstream.beforeOpen = async () => undefined
     clock.advance(10_000)
-    expect(await modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
+    expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'miss' })
   })
 
   it('a module fetch that failed while its client was waiting is retried by the next request', async () => {
-    const { modules, upstream } = createModuleParts()
-    upstream.beforeOpen = () => Promise.reject(outage())
-    await failureOf(modules.get(everything, net, newCall()))
+    const { modules, upstream } = createModuleTestParts()
+    upstream.beforeOpen = () => Promise.reject(moduleHostUnreachableError())
+    await captureRejection(modules.get(unrestrictedView, net, createTestContext()))
     upstream.beforeOpen = async () => undefined
-    expect(await modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
+    expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'miss' })
   })
 
   it('a module download that exceeds its time limit fails with UPSTREAM_TIMEOUT', async () => {
-    const { modules, upstream } = createModuleParts({ filesMs: 50 })
+    const { modules, upstream } = createModuleTestParts({ filesMs: 50 })
     upstream.beforeOpen = (signal) =>
       new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
-    expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
+    expect(await captureRejection(modules.get(unrestrictedView, net, createTestContext()))).toMatchObject({
       code: 'UPSTREAM_TIMEOUT',
       message: expect.stringContaining('acme/net/aws 1.0.0: its source did not respond completely within 0.05 seconds'),
     })
   })
 
   it('up to eight modules of an origin are fetched concurrently', async () => {
-    const { modules, upstream } = createModuleParts()
+    const { modules, upstream } = createModuleTestParts()
     upstream.beforeOpen = () => new Promise((resolve) => setTimeout(resolve, 20))
     await Promise.all(
-      Array.from({ length: 30 }, (_, count) => modules.get(everything, moduleId(`net${count}`), newCall())),
+      Array.from({ length: 30 }, (_, count) =>
+        modules.get(unrestrictedView, createAcmeModuleId(`net${count}`), createTestContext()),
+      ),
     )
     expect([upstream.opened, upstream.maxConcurrent]).toEqual([30, 8])
   })
@@ -78,38 +82,42 @@ describe('slow module fetches', () => {
 
 describe('module usage', () => {
   it('a module gets a hit when its archive is opened, not when its location is requested', async () => {
-    const { modules, used } = createModuleParts()
-    const { value } = await modules.get(everything, net, newCall())
-    await modules.describeArchive(everything, net, value.digest)
-    const { value: blob } = await modules.openArchive(everything, net, value.digest, newCall())
+    const { modules, used } = createModuleTestParts()
+    const { value } = await modules.get(unrestrictedView, net, createTestContext())
+    await modules.describeArchive(unrestrictedView, net, value.digest)
+    const { value: blob } = await modules.openArchive(unrestrictedView, net, value.digest, createTestContext())
     await blob[Symbol.asyncDispose]()
-    await failureOf(modules.openArchive(everything, net, 'a'.repeat(64) as typeof value.digest, newCall()))
+    await captureRejection(
+      modules.openArchive(unrestrictedView, net, 'a'.repeat(64) as typeof value.digest, createTestContext()),
+    )
     expect(used).toEqual(['registry.example.test/acme/net/aws 1.0.0 0', 'registry.example.test/acme/net/aws 1.0.0 1'])
   })
 })
 
 describe('a module whose archive was lost', () => {
   it('a lost module archive is fetched again with the same digest', async () => {
-    const { modules, upstream, blobs } = createModuleParts()
-    const { value } = await modules.get(everything, net, newCall())
+    const { modules, upstream, blobs } = createModuleTestParts()
+    const { value } = await modules.get(unrestrictedView, net, createTestContext())
     expect(value).toMatchObject({ subfolder: 'sub', files: 1, source: 'https://files.example.test/a.tar.gz' })
     await blobs.delete(value.digest)
-    const result = await modules.openArchive(everything, net, value.digest, newCall())
+    const result = await modules.openArchive(unrestrictedView, net, value.digest, createTestContext())
     await result.value[Symbol.asyncDispose]()
     expect([result.value.digest, upstream.opened]).toEqual([value.digest, 2])
   })
 
   it('a lost module is rejected with both digests if its files have changed at the origin', async () => {
-    const { modules, upstream, blobs } = createModuleParts()
-    const { value } = await modules.get(everything, net, newCall())
+    const { modules, upstream, blobs } = createModuleTestParts()
+    const { value } = await modules.get(unrestrictedView, net, createTestContext())
     await blobs.delete(value.digest)
     upstream.text = '# two\n'
-    expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
+    expect(await captureRejection(modules.get(unrestrictedView, net, createTestContext()))).toMatchObject({
       code: 'RELEASE_CHANGED',
       fields: { held: value.tarDigest, offered: expect.stringMatching(/^[0-9a-f]{64}$/) },
     })
     upstream.text = '# one\n'
-    expect(await modules.get(everything, net, newCall())).toMatchObject({ value: { digest: value.digest } })
+    expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({
+      value: { digest: value.digest },
+    })
   })
 })
 
@@ -124,15 +132,15 @@ describe("the subdirectory in a module's source", () => {
   ])(
     'a module with source //%s but only the file %s is rejected until the registry corrects the source',
     async (subdirectory, path) => {
-      const { modules, upstream, blobs } = createModuleParts()
+      const { modules, upstream, blobs } = createModuleTestParts()
       Object.assign(upstream, { path, location: `https://files.example.test/a.tar.gz//${subdirectory}` })
-      expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
+      expect(await captureRejection(modules.get(unrestrictedView, net, createTestContext()))).toMatchObject({
         code: 'MODULE_INVALID',
         message: expect.stringContaining(JSON.stringify(subdirectory.replace('*/', ''))),
       })
       for await (const { digest } of blobs.list()) expect.fail(`${digest} is held`)
       Object.assign(upstream, { path: 'sub/main.tf', location: 'https://files.example.test/a.tar.gz//sub' })
-      expect(await modules.get(everything, net, newCall())).toMatchObject({
+      expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({
         outcome: 'miss',
         value: { subfolder: 'sub' },
       })
@@ -140,9 +148,11 @@ describe("the subdirectory in a module's source", () => {
   )
 
   it('a module is served if its percent-encoded subdirectory exists under that literal name', async () => {
-    const { modules, upstream } = createModuleParts()
+    const { modules, upstream } = createModuleTestParts()
     Object.assign(upstream, { path: 'a%20b/c/main.tf', location: 'https://files.example.test/a.tar.gz//a%20b/c' })
-    expect((await modules.get(everything, net, newCall())).value).toMatchObject({ subfolder: 'a%20b/c' })
+    expect((await modules.get(unrestrictedView, net, createTestContext())).value).toMatchObject({
+      subfolder: 'a%20b/c',
+    })
   })
 })
 
@@ -150,18 +160,20 @@ describe('modules from git repositories', () => {
   const commit = 'abcdef1234'.repeat(4)
 
   it("a module's branch is checked for new commits after the clock was set back", async () => {
-    const { modules, upstream, clock } = createModuleParts()
+    const { modules, upstream, clock } = createModuleTestParts()
     const location = 'git::https://git.example.test/net.git//sub?ref=main'
     Object.assign(upstream, { commit, current: commit, location, moving: true })
-    const { value } = await modules.get(everything, net, newCall())
+    const { value } = await modules.get(unrestrictedView, net, createTestContext())
     const moved = '1'.repeat(40)
     Object.assign(upstream, { commit: moved, current: moved, text: '# two\n' })
     // Still fresh, so the repository is not queried.
-    expect((await modules.get(everything, net, newCall())).value.digest).toBe(value.digest)
+    expect((await modules.get(unrestrictedView, net, createTestContext())).value.digest).toBe(value.digest)
     clock.advance(-36_000_000)
-    await modules.get(everything, net, newCall())
+    await modules.get(unrestrictedView, net, createTestContext())
     await modules.idle()
-    expect((await modules.get(everything, net, newCall())).value.revision).toMatchObject({ commit: moved })
+    expect((await modules.get(unrestrictedView, net, createTestContext())).value.revision).toMatchObject({
+      commit: moved,
+    })
   })
 
   it.each([
@@ -169,23 +181,25 @@ describe('modules from git repositories', () => {
     ['a full commit ID', `?ref=${commit}`, undefined],
     ['an abbreviated commit ID', `?ref=${commit.slice(0, 8)}`, undefined],
   ])('a module whose ref is %s is not reported as changed', async (_, query, current) => {
-    const { modules, upstream, clock, observed, lines } = createModuleParts()
+    const { modules, upstream, clock, observed, lines } = createModuleTestParts()
     Object.assign(upstream, { commit, current, location: `git::https://git.example.test/net.git${query}` })
-    await modules.get(everything, net, newCall())
-    clock.advance(freshness.freshForMs)
-    expect(await modules.get(everything, net, newCall())).toMatchObject({ outcome: 'hit' })
+    await modules.get(unrestrictedView, net, createTestContext())
+    clock.advance(testFreshness.freshForMs)
+    expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'hit' })
     await modules.idle()
     expect([observed, lines.map(({ msg }) => msg)]).toEqual([[], ['fetched a module']])
   })
 
   it("a module's moved tag is reported once with both commits, and the cached commit is still served", async () => {
-    const { modules, upstream, clock, observed, lines } = createModuleParts()
+    const { modules, upstream, clock, observed, lines } = createModuleTestParts()
     const current = '1'.repeat(40)
     Object.assign(upstream, { commit, current, location: 'git::https://git.example.test/net.git?ref=v1' })
-    await modules.get(everything, net, newCall())
-    clock.advance(freshness.freshForMs)
+    await modules.get(unrestrictedView, net, createTestContext())
+    clock.advance(testFreshness.freshForMs)
     for (let attempt = 0; attempt < 3; attempt++) {
-      expect((await modules.get(everything, net, newCall())).value).toMatchObject({ revision: { commit } })
+      expect((await modules.get(unrestrictedView, net, createTestContext())).value).toMatchObject({
+        revision: { commit },
+      })
       await modules.idle()
     }
     expect(observed).toEqual(['changed'])
@@ -195,51 +209,53 @@ describe('modules from git repositories', () => {
 })
 
 describe('a module whose archive was evicted', () => {
-  async function evict(parts: ReturnType<typeof createModuleParts>): Promise<void> {
+  async function evict(parts: ReturnType<typeof createModuleTestParts>): Promise<void> {
     const record = await parts.moduleStore.find(net)
-    await withLock(parts.moduleStore, net, (locked) => locked.deleteItem(''))
+    await withVersionLock(parts.moduleStore, net, (locked) => locked.deleteItem(''))
     await parts.blobs.delete(record?.state.digest ?? '')
   }
 
   it('an evicted module can still be described and downloaded by its digest', async () => {
-    const parts = createModuleParts()
+    const parts = createModuleTestParts()
     const { modules, upstream } = parts
-    const { digest } = (await modules.get(everything, net, newCall())).value
+    const { digest } = (await modules.get(unrestrictedView, net, createTestContext())).value
     await evict(parts)
-    expect(await modules.describeArchive(everything, net, digest)).toEqual({
+    expect(await modules.describeArchive(unrestrictedView, net, digest)).toEqual({
       value: { digest, size: undefined },
       outcome: 'miss',
     })
-    await using blob = (await modules.openArchive(everything, net, digest, newCall())).value
+    await using blob = (await modules.openArchive(unrestrictedView, net, digest, createTestContext())).value
     expect([blob.digest, upstream.opened]).toEqual([digest, 2])
   })
 
   it('an evicted module is rejected if its files have changed, until its digest is forgotten', async () => {
-    const parts = createModuleParts()
-    await parts.modules.get(everything, net, newCall())
+    const parts = createModuleTestParts()
+    await parts.modules.get(unrestrictedView, net, createTestContext())
     await evict(parts)
     parts.upstream.text = '# other\n'
-    expect(await failureOf(parts.modules.get(everything, net, newCall()))).toMatchObject({ code: 'RELEASE_CHANGED' })
-    await withLock(parts.moduleStore, net, (locked) => locked.clear({ forget: true }))
+    expect(await captureRejection(parts.modules.get(unrestrictedView, net, createTestContext()))).toMatchObject({
+      code: 'RELEASE_CHANGED',
+    })
+    await withVersionLock(parts.moduleStore, net, (locked) => locked.clear({ forget: true }))
     parts.clock.advance(20_000)
-    expect(await parts.modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
+    expect(await parts.modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'miss' })
   })
 
   it('a changed module cannot be fetched by using different letter case in its address', async () => {
-    const parts = createModuleParts()
-    await parts.modules.get(everything, net, newCall())
-    const get = (name: string) => parts.modules.get(everything, moduleId(name), newCall())
+    const parts = createModuleTestParts()
+    await parts.modules.get(unrestrictedView, net, createTestContext())
+    const get = (name: string) => parts.modules.get(unrestrictedView, createAcmeModuleId(name), createTestContext())
     parts.upstream.text = '# other\n'
-    expect(await failureOf(get('Net'))).toMatchObject({ code: 'RELEASE_CHANGED' })
+    expect(await captureRejection(get('Net'))).toMatchObject({ code: 'RELEASE_CHANGED' })
     await evict(parts)
-    expect(await failureOf(get('NET'))).toMatchObject({ code: 'RELEASE_CHANGED' })
+    expect(await captureRejection(get('NET'))).toMatchObject({ code: 'RELEASE_CHANGED' })
     parts.upstream.text = '# one\n'
     expect(await get('neT')).toMatchObject({ outcome: 'miss' })
   })
 
   it('an evicted module is not listed as cached', async () => {
-    const parts = createModuleParts()
-    await parts.modules.get(everything, net, newCall())
+    const parts = createModuleTestParts()
+    await parts.modules.get(unrestrictedView, net, createTestContext())
     await evict(parts)
     expect(await parts.moduleStore.cachedVersions(net.address)).toEqual([])
     expect(parts.inventory.count('module')).toBe(0)
@@ -247,8 +263,8 @@ describe('a module whose archive was evicted', () => {
 })
 
 it('a module that was just fetched counts as used, but is not protected from eviction', async () => {
-  const { modules, holds, used } = createModuleParts()
-  const { digest } = (await modules.get(everything, net, newCall())).value
+  const { modules, holds, used } = createModuleTestParts()
+  const { digest } = (await modules.get(unrestrictedView, net, createTestContext())).value
   expect(used).toEqual(['registry.example.test/acme/net/aws 1.0.0 0'])
   expect(holds.isHeld(digest)).toBe(false)
 })

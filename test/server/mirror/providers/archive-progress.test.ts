@@ -1,10 +1,13 @@
 import { randomBytes } from 'node:crypto'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { ArchiveProgress, type ArrivingArchive } from '../../../../src/server/mirror/providers/archive-progress.ts'
+import {
+  ArchiveDownloadProgress,
+  type InProgressArchiveReader,
+} from '../../../../src/server/mirror/providers/archive-progress.ts'
 import type { BlobReader, IncomingBlob } from '../../../../src/server/store/blob-store.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
-import { failureOf, settle } from '../parts-fixture.ts'
+import { captureRejection, flushEventLoop } from '../parts-fixture.ts'
 
 const WITHHELD_BYTES = 65_536
 const MB = 1_000_000
@@ -12,12 +15,12 @@ const bytes = randomBytes(MB)
 const digest = 'd'.repeat(64)
 const archiveUrl = 'https://files.example.test/widget.zip?signature=secret'
 
-let progress: ArchiveProgress
+let progress: ArchiveDownloadProgress
 let incoming: IncomingBlob
 let openReaders: number
 
 beforeEach(async () => {
-  progress = new ArchiveProgress()
+  progress = new ArchiveDownloadProgress()
   incoming = await new MemoryBlobStore().create()
   openReaders = 0
 })
@@ -53,18 +56,18 @@ async function append(part: Buffer): Promise<void> {
   progress.grow()
 }
 
-async function follow(options = { sized: false }): Promise<ArrivingArchive> {
+async function follow(options = { sized: false }): Promise<InProgressArchiveReader> {
   const archive = await progress.follow(options)
   if (archive === undefined) throw new Error('nothing to follow')
   return archive
 }
 
-async function readOnce(archive: ArrivingArchive, position = 0): Promise<Buffer> {
+async function readOnce(archive: InProgressArchiveReader, position = 0): Promise<Buffer> {
   const buffer = Buffer.alloc(2 * MB)
   return buffer.subarray(0, await archive.read(buffer, position, buffer.length))
 }
 
-async function readAll(archive: ArrivingArchive): Promise<Buffer> {
+async function readAll(archive: InProgressArchiveReader): Promise<Buffer> {
   const parts: Buffer[] = []
   for (let position = 0; ; ) {
     const part = await readOnce(archive, position)
@@ -81,7 +84,7 @@ async function stateOf(work: Promise<unknown>): Promise<'waits' | 'settled'> {
     state = 'settled'
   }
   work.then(onSettled, onSettled)
-  await settle()
+  await flushEventLoop()
   return state
 }
 
@@ -131,7 +134,7 @@ describe('readers of a running download', () => {
     begin(MB)
     await append(bytes.subarray(0, 300_000))
     const [closing, staying] = [await follow(), await follow()]
-    const waits = failureOf(readOnce(closing, 300_000))
+    const waits = captureRejection(readOnce(closing, 300_000))
     const stays = readOnce(staying, 300_000 - WITHHELD_BYTES)
     await closing[Symbol.asyncDispose]()
     await closing[Symbol.asyncDispose]()
@@ -163,11 +166,11 @@ describe('failed downloads', () => {
     await append(bytes)
     const archive = await follow()
     const most = await readOnce(archive)
-    const waits = failureOf(readOnce(archive, most.length))
+    const waits = captureRejection(readOnce(archive, most.length))
     const error = new MirrorError('STORAGE_FULL', 'no space left', { operation: 'write' })
     end(error)
     expect(await waits).toBe(error)
-    expect(await failureOf(readOnce(archive, 0))).toBe(error)
+    expect(await captureRejection(readOnce(archive, 0))).toBe(error)
     expect(openReaders).toBe(0)
     await archive[Symbol.asyncDispose]()
   })
@@ -182,7 +185,7 @@ describe('failed downloads', () => {
     const waiting = follow()
     expect(await stateOf(waiting)).toBe('waits')
     await append(bytes)
-    const error = await failureOf(readOnce(torn, 5))
+    const error = await captureRejection(readOnce(torn, 5))
     expect(error).toMatchObject({
       code: 'UPSTREAM_INVALID',
       message: expect.stringContaining('the origin restarted the download'),
@@ -203,7 +206,7 @@ describe('failed downloads', () => {
     const most = await readOnce(archive)
     expect(most.length).toBe(Math.min(MB, size) - WITHHELD_BYTES)
     progress.release(verified)
-    expect(await failureOf(readOnce(archive, most.length))).toMatchObject({ code: 'UPSTREAM_INVALID' })
+    expect(await captureRejection(readOnce(archive, most.length))).toMatchObject({ code: 'UPSTREAM_INVALID' })
     expect(await progress.follow({ sized: false })).toBeUndefined()
   })
 })

@@ -2,19 +2,31 @@ import { describe, expect, it } from 'vitest'
 import type { PackageId } from '../../../../src/server/cache/item-name.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
-import { createParts, failureOf, newCall, settle, type TestParts, v1, widget } from '../parts-fixture.ts'
-import { outage } from '../scripted-upstream.ts'
+import {
+  captureRejection,
+  createProviderTestParts,
+  createTestContext,
+  flushEventLoop,
+  type ProviderTestParts,
+  VERSION_1_0_0,
+  widgetProviderAddress,
+} from '../parts-fixture.ts'
+import { originUnreachableError } from '../scripted-upstream.ts'
 
-const linux: PackageId = { address: widget, version: v1, platform: parsePlatform('linux_amd64') }
+const linux: PackageId = {
+  address: widgetProviderAddress,
+  version: VERSION_1_0_0,
+  platform: parsePlatform('linux_amd64'),
+}
 
-async function published(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
-  const parts = createParts(options)
+async function published(options: Parameters<typeof createProviderTestParts>[0] = {}): Promise<ProviderTestParts> {
+  const parts = createProviderTestParts(options)
   await parts.upstream.publish('1.0.0')
   return parts
 }
 
-function obtain({ archives }: TestParts, cancelSignal: AbortSignal) {
-  return archives.get(linux, { call: { ...newCall(), cancelSignal } })
+function obtain({ archives }: ProviderTestParts, cancelSignal: AbortSignal) {
+  return archives.get(linux, { call: { ...createTestContext(), cancelSignal } })
 }
 
 /** Never responds, and records the abort reason. */
@@ -48,7 +60,7 @@ describe('an archive that a job fetches', () => {
     const reports: unknown[] = []
     parts.upstream.toChunks = (bytes) => slowly(bytes, gate.promise)
     const done = parts.archives.get(linux, {
-      call: { ...newCall(), cancelSignal: new AbortController().signal },
+      call: { ...createTestContext(), cancelSignal: new AbortController().signal },
       onProgress: (arrived) => {
         if (arrived.bytes === 0) return
         reports.push({ ...arrived })
@@ -78,9 +90,9 @@ describe('a canceled job', () => {
       const { reasons, wait } = hanging()
       parts.upstream[step] = (...args: unknown[]) => wait(args.at(-1) as AbortSignal)
       const leaving = new AbortController()
-      const outcome = failureOf(obtain(parts, leaving.signal))
+      const outcome = captureRejection(obtain(parts, leaving.signal))
       await expect.poll(() => parts.upstream.requests.length).toBeGreaterThan(0)
-      await settle()
+      await flushEventLoop()
       const reason = new Error('cancelled')
       leaving.abort(reason)
       expect(await outcome).toBe(reason)
@@ -98,9 +110,9 @@ describe('a canceled job', () => {
     const gate = Promise.withResolvers<void>()
     parts.upstream.beforeArchive = () => gate.promise
     const leaving = new AbortController()
-    const job = failureOf(obtain(parts, leaving.signal))
-    const client = parts.archives.open(linux, newCall())
-    await settle()
+    const job = captureRejection(obtain(parts, leaving.signal))
+    const client = parts.archives.open(linux, createTestContext())
+    await flushEventLoop()
     leaving.abort(new Error('cancelled'))
     expect(await job).toMatchObject({ message: 'cancelled' })
     gate.resolve()
@@ -114,11 +126,11 @@ describe('a canceled job', () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()
     parts.upstream.beforeArchive = () => gate.promise
-    const client = parts.archives.open(linux, newCall())
-    await settle()
+    const client = parts.archives.open(linux, createTestContext())
+    await flushEventLoop()
     const leaving = new AbortController()
-    const job = failureOf(obtain(parts, leaving.signal))
-    await settle()
+    const job = captureRejection(obtain(parts, leaving.signal))
+    await flushEventLoop()
     leaving.abort(new Error('cancelled'))
     await job
     gate.resolve()
@@ -129,11 +141,11 @@ describe('a canceled job', () => {
 
 it('the digest of an archive is known without downloading it', async () => {
   const parts = await published()
-  expect(await parts.archives.getDigest(linux, newCall())).toBe(parts.upstream.digest('1.0.0', 'linux_amd64'))
+  expect(await parts.archives.getDigest(linux, createTestContext())).toBe(parts.upstream.digest('1.0.0', 'linux_amd64'))
   expect(parts.upstream.count('archive')).toBe(0)
-  parts.upstream.beforeVersions = () => Promise.reject(outage())
-  const other = { ...linux, address: { ...widget, type: 'other' } }
-  expect(await failureOf(parts.archives.getDigest(other, newCall()))).toMatchObject({
+  parts.upstream.beforeVersions = () => Promise.reject(originUnreachableError())
+  const other = { ...linux, address: { ...widgetProviderAddress, type: 'other' } }
+  expect(await captureRejection(parts.archives.getDigest(other, createTestContext()))).toMatchObject({
     code: 'UPSTREAM_UNREACHABLE',
   })
 })

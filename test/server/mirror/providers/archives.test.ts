@@ -7,23 +7,37 @@ import type { RecordKey } from '../../../../src/server/store/record-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
-import { writeTo } from '../locked-writes.ts'
+import { createLockingWriter } from '../locked-writes.ts'
 import {
-  createParts,
-  failureOf,
-  freshness,
-  gadget,
-  newCall,
-  settle,
-  type TestParts,
-  v1,
-  widget,
-  widgetV1,
+  captureRejection,
+  createProviderTestParts,
+  createTestContext,
+  flushEventLoop,
+  gadgetProviderAddress,
+  type ProviderTestParts,
+  testFreshness,
+  VERSION_1_0_0,
+  widgetProviderAddress,
+  widgetV1ReleaseId,
 } from '../parts-fixture.ts'
-import { outage, PLATFORMS, ScriptedUpstream, sha256, statusError } from '../scripted-upstream.ts'
+import {
+  DEFAULT_TEST_PLATFORMS,
+  originUnreachableError,
+  ScriptedProviderUpstream,
+  sha256OfBytes,
+  upstreamStatusError,
+} from '../scripted-upstream.ts'
 
-const linux: PackageId = { address: widget, version: v1, platform: parsePlatform('linux_amd64') }
-const darwin: PackageId = { address: widget, version: v1, platform: parsePlatform('darwin_arm64') }
+const linux: PackageId = {
+  address: widgetProviderAddress,
+  version: VERSION_1_0_0,
+  platform: parsePlatform('linux_amd64'),
+}
+const darwin: PackageId = {
+  address: widgetProviderAddress,
+  version: VERSION_1_0_0,
+  platform: parsePlatform('darwin_arm64'),
+}
 
 async function contentOf(blob: OpenBlob): Promise<string> {
   await using open = blob
@@ -32,21 +46,21 @@ async function contentOf(blob: OpenBlob): Promise<string> {
   return buffer.toString()
 }
 
-async function open({ archives }: TestParts, id = linux): Promise<{ text: string; outcome: string }> {
-  const { value, outcome } = await archives.open(id, newCall())
+async function open({ archives }: ProviderTestParts, id = linux): Promise<{ text: string; outcome: string }> {
+  const { value, outcome } = await archives.open(id, createTestContext())
   return { text: await contentOf(value), outcome }
 }
 
-function describeArchive({ archives }: TestParts, id = linux) {
-  return archives.describe(id, newCall())
+function describeArchive({ archives }: ProviderTestParts, id = linux) {
+  return archives.describe(id, createTestContext())
 }
 
-async function recordOf({ providerStore }: TestParts, id = linux): Promise<ArchiveRecord | undefined> {
+async function recordOf({ providerStore }: ProviderTestParts, id = linux): Promise<ArchiveRecord | undefined> {
   return (await providerStore.find(id)).archives.get(`${id.platform.os}_${id.platform.arch}`)
 }
 
-async function published(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
-  const parts = createParts(options)
+async function published(options: Parameters<typeof createProviderTestParts>[0] = {}): Promise<ProviderTestParts> {
+  const parts = createProviderTestParts(options)
   await parts.upstream.publish('1.0.0')
   return parts
 }
@@ -61,7 +75,7 @@ describe('an archive that is not cached', () => {
       { text: '1.0.0 linux_amd64 generation 1', outcome: 'coalesced' },
     ])
     expect(parts.upstream.count('archive')).toBe(1)
-    expect((await parts.providerStore.find(widgetV1)).frozen).toMatchObject({ generation: 1 })
+    expect((await parts.providerStore.find(widgetV1ReleaseId)).frozen).toMatchObject({ generation: 1 })
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     expect(await recordOf(parts)).toMatchObject({
       digest,
@@ -70,12 +84,12 @@ describe('an archive that is not cached', () => {
       filename: 'widget_1.0.0_linux_amd64.zip',
     })
     expect(parts.observed.filter((each) => each.startsWith('downl'))).toEqual(['downloading 1', 'downloading -1'])
-    const next = createParts({ ...parts, upstreamFor: () => undefined })
+    const next = createProviderTestParts({ ...parts, upstreamFor: () => undefined })
     expect(await open(next)).toEqual({ text: '1.0.0 linux_amd64 generation 1', outcome: 'hit' })
   })
 
   it("an archive's record omits the secret query string of its download URL", async () => {
-    const parts = createParts()
+    const parts = createProviderTestParts()
     await parts.upstream.publish('1.0.0', { link: '?signature=secret' })
     await open(parts)
     expect(parts.upstream.requests.at(-1)).toContain('?signature=secret')
@@ -95,45 +109,51 @@ describe('an archive that is not cached', () => {
   it('an archive download that failed in an outage is retried by the next request', async () => {
     const parts = await published()
     parts.upstream.beforeArchive = () => {
-      throw outage()
+      throw originUnreachableError()
     }
-    expect(await failureOf(open(parts))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+    expect(await captureRejection(open(parts))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
     expect(parts.upstream.count('archive')).toBe(1)
     parts.upstream.beforeArchive = () => undefined
     expect((await open(parts)).outcome).toBe('miss')
   })
 
   it('a sealed mirror returns NOT_CACHED for an uncached archive', async () => {
-    const sealed = createParts({ upstreamFor: () => undefined })
-    expect(await failureOf(open(sealed))).toMatchObject({ code: 'NOT_CACHED' })
-    expect(await failureOf(describeArchive(sealed))).toMatchObject({ code: 'NOT_CACHED' })
+    const sealed = createProviderTestParts({ upstreamFor: () => undefined })
+    expect(await captureRejection(open(sealed))).toMatchObject({ code: 'NOT_CACHED' })
+    expect(await captureRejection(describeArchive(sealed))).toMatchObject({ code: 'NOT_CACHED' })
   })
 })
 
 describe('archive deduplication', () => {
   it('an archive with the same bytes at a second origin is recorded without another download', async () => {
-    const other = new ScriptedUpstream()
-    const upstream = new ScriptedUpstream()
-    const parts = createParts({ upstreamFor: (host) => (host === gadget.hostname ? other : upstream) })
+    const other = new ScriptedProviderUpstream()
+    const upstream = new ScriptedProviderUpstream()
+    const parts = createProviderTestParts({
+      upstreamFor: (host) => (host === gadgetProviderAddress.hostname ? other : upstream),
+    })
     const bytes = () => Buffer.from('the same provider at two registries')
     await upstream.publish('1.0.0', { bytes })
     await other.publish('1.0.0', { bytes })
     await open(parts)
-    const elsewhere = { ...linux, address: gadget }
+    const elsewhere = { ...linux, address: gadgetProviderAddress }
     expect(await open(parts, elsewhere)).toMatchObject({ text: 'the same provider at two registries' })
     expect(other.count('archive')).toBe(0)
     expect(await recordOf(parts, elsewhere)).toMatchObject({ address: 'other.example.test/acme/gadget' })
-    expect((await parts.providerStore.find({ address: gadget, version: v1 })).frozen).toBeDefined()
+    expect(
+      (await parts.providerStore.find({ address: gadgetProviderAddress, version: VERSION_1_0_0 })).frozen,
+    ).toBeDefined()
   })
 
   it('archives with the same file name but different digests are not deduplicated', async () => {
-    const other = new ScriptedUpstream()
-    const upstream = new ScriptedUpstream()
-    const parts = createParts({ upstreamFor: (host) => (host === gadget.hostname ? other : upstream) })
+    const other = new ScriptedProviderUpstream()
+    const upstream = new ScriptedProviderUpstream()
+    const parts = createProviderTestParts({
+      upstreamFor: (host) => (host === gadgetProviderAddress.hostname ? other : upstream),
+    })
     await upstream.publish('1.0.0')
     await other.publish('1.0.0', { generation: 2 })
     await open(parts)
-    expect((await open(parts, { ...linux, address: gadget })).text).toContain('generation 2')
+    expect((await open(parts, { ...linux, address: gadgetProviderAddress })).text).toContain('generation 2')
   })
 })
 
@@ -146,9 +166,9 @@ describe('checksum mismatches', () => {
     }
     expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
     expect(parts.upstream.requests.filter((each) => !each.startsWith('versions'))).toEqual([
-      `release ${PLATFORMS.join(' ')}`,
+      `release ${DEFAULT_TEST_PLATFORMS.join(' ')}`,
       expect.stringContaining('archive'),
-      `release ${PLATFORMS.join(' ')}`,
+      `release ${DEFAULT_TEST_PLATFORMS.join(' ')}`,
       expect.stringContaining('archive'),
     ])
   })
@@ -156,28 +176,28 @@ describe('checksum mismatches', () => {
   it('an archive that fails its checksum twice is rejected with both digests, and not stored', async () => {
     const parts = await published()
     parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
-    const error = await failureOf(open(parts))
+    const error = await captureRejection(open(parts))
     const expected = parts.upstream.digest('1.0.0', 'linux_amd64')
-    const actual = sha256(Buffer.from('something else'))
+    const actual = sha256OfBytes(Buffer.from('something else'))
     expect(error).toMatchObject({ code: 'CHECKSUM_MISMATCH', fields: { expected, actual } })
     expect(error.message).toContain(expected)
     expect(error.message).toContain(actual)
     expect(parts.upstream.count('archive')).toBe(2)
     expect(parts.observed.filter((event) => event === 'judged CHECKSUM_MISMATCH')).toHaveLength(1)
     expect(await parts.blobs.stat(actual)).toBeUndefined()
-    expect(await parts.providerStore.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
+    expect(await parts.providerStore.find(widgetV1ReleaseId)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
   it('a rejected archive is retried only after five minutes, a changed release, or an explicit reset', async () => {
     const parts = await published()
     parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
     const expectRejected = async (): Promise<void> =>
-      expect(await failureOf(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
+      expect(await captureRejection(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
     await expectRejected()
     const requested = [...parts.upstream.requests]
     for (let repeat = 0; repeat < 3; repeat++) await expectRejected()
     expect(parts.upstream.requests).toEqual(requested)
-    parts.archives.clearRejections(widgetV1)
+    parts.archives.clearRejections(widgetV1ReleaseId)
     await expectRejected()
     expect(parts.upstream.count('archive')).toBe(4)
     parts.clock.advance(5 * 60_000)
@@ -185,23 +205,23 @@ describe('checksum mismatches', () => {
     expect(parts.upstream.count('archive')).toBe(6)
     parts.upstream.toChunks = (bytes) => [{ kind: 'bytes', bytes }]
     await parts.upstream.publish('1.0.0', { generation: 2 })
-    await parts.releases.refresh(widgetV1, newCall())
+    await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
     expect((await open(parts)).text).toContain('generation 2')
   })
 })
 
 describe('expired download URLs', () => {
-  function expireLinks({ upstream }: TestParts, valid: () => string): void {
+  function expireLinks({ upstream }: ProviderTestParts, valid: () => string): void {
     upstream.beforeArchive = (url) => {
-      if (url.search !== valid()) throw statusError(url.href, 403)
+      if (url.search !== valid()) throw upstreamStatusError(url.href, 403)
     }
   }
 
   it('an expired download URL is replaced by fetching the metadata again', async () => {
-    const parts = createParts()
+    const parts = createProviderTestParts()
     await parts.upstream.publish('1.0.0', { link: '?signature=1' })
     expireLinks(parts, () => '?signature=2')
-    await parts.releases.get(widgetV1, newCall())
+    await parts.releases.get(widgetV1ReleaseId, createTestContext())
     await parts.upstream.publish('1.0.0', { link: '?signature=2' })
     expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
     expect(parts.upstream.requests.filter((each) => each.startsWith('archive'))).toEqual([
@@ -211,21 +231,24 @@ describe('expired download URLs', () => {
   })
 
   it('an expired download URL is also replaced for a frozen, complete release', async () => {
-    const parts = createParts()
+    const parts = createProviderTestParts()
     let link = '?signature=1'
     expireLinks(parts, () => link)
     await parts.upstream.publish('1.0.0', { link })
     await open(parts)
     link = '?signature=2'
     await parts.upstream.publish('1.0.0', { link })
-    parts.clock.advance(freshness.freshForMs)
+    parts.clock.advance(testFreshness.freshForMs)
     expect((await open(parts, darwin)).text).toBe('1.0.0 darwin_arm64 generation 1')
   })
 
   it("a download URL that keeps failing is reported with the origin's HTTP status", async () => {
     const parts = await published()
     expireLinks(parts, () => '?never')
-    expect(await failureOf(open(parts))).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 403 } })
+    expect(await captureRejection(open(parts))).toMatchObject({
+      code: 'UPSTREAM_STATUS',
+      fields: { upstreamStatus: 403 },
+    })
     expect(parts.upstream.count('archive')).toBe(2)
   })
 })
@@ -237,7 +260,7 @@ describe('a release that changes during the download', () => {
     parts.upstream.beforeArchive = async () => {
       if (changes-- <= 0) return
       await parts.upstream.publish('1.0.0', { generation: 2 })
-      await parts.releases.refresh(widgetV1, newCall())
+      await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
     }
     // The first response still has the old bytes.
     const old = Buffer.from('1.0.0 linux_amd64 generation 1')
@@ -263,11 +286,11 @@ describe('a release that changes during the download', () => {
     parts.upstream.beforeArchive = async () => {
       generation += 1
       await parts.upstream.publish('1.0.0', { generation })
-      await parts.releases.refresh(widgetV1, newCall())
+      await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
     }
-    const error = await failureOf(open(parts))
+    const error = await captureRejection(open(parts))
     expect(error).toMatchObject({ code: 'UPSTREAM_INVALID', message: expect.stringContaining('keeps changing') })
-    expect((await parts.providerStore.find(widgetV1)).frozen).toBeUndefined()
+    expect((await parts.providerStore.find(widgetV1ReleaseId)).frozen).toBeUndefined()
   })
 })
 
@@ -290,10 +313,13 @@ describe('a crash', () => {
     records.crashAt = 'archives'
     // A process that was killed cleans nothing up.
     parts.blobs.delete = async () => undefined
-    expect((await failureOf(open(parts))).message).toBe('killed')
+    expect((await captureRejection(open(parts))).message).toBe('killed')
     records.crashAt = undefined
-    const next = createParts({ ...parts, records })
-    expect(await next.providerStore.find(widgetV1)).toMatchObject({ frozen: { generation: 1 }, archives: new Map() })
+    const next = createProviderTestParts({ ...parts, records })
+    expect(await next.providerStore.find(widgetV1ReleaseId)).toMatchObject({
+      frozen: { generation: 1 },
+      archives: new Map(),
+    })
     expect((await open(next)).text).toBe('1.0.0 linux_amd64 generation 1')
     expect(parts.upstream.count('archive')).toBe(1)
   })
@@ -302,8 +328,8 @@ describe('a crash', () => {
     const records = new CrashingRecordStore()
     const parts = await published({ records })
     records.crashAt = 'pin'
-    await failureOf(open(parts))
-    expect(await recordOf(createParts({ ...parts, records }))).toBeUndefined()
+    await captureRejection(open(parts))
+    expect(await recordOf(createProviderTestParts({ ...parts, records }))).toBeUndefined()
   })
 
   it('the release, freeze and archive records are written in that order, and a version is frozen only once', async () => {
@@ -359,17 +385,17 @@ describe('resource cleanup', () => {
   it('a download closes its file and its origin response after a full disk or a wrong checksum', async () => {
     const blobs = new WatchedBlobStore()
     const parts = await published({ blobs })
-    await parts.releases.get(widgetV1, newCall())
+    await parts.releases.get(widgetV1ReleaseId, createTestContext())
     blobs.full = true
-    expect(await failureOf(open(parts))).toMatchObject({ code: 'STORAGE_FULL' })
+    expect(await captureRejection(open(parts))).toMatchObject({ code: 'STORAGE_FULL' })
     expect([blobs.incoming, parts.upstream.openArchives, parts.upstream.count('archive')]).toEqual([0, 0, 0])
     blobs.full = false
     blobs.fullAtAppend = true
-    expect(await failureOf(open(parts))).toMatchObject({ code: 'STORAGE_FULL' })
+    expect(await captureRejection(open(parts))).toMatchObject({ code: 'STORAGE_FULL' })
     expect([blobs.incoming, parts.upstream.openArchives]).toEqual([0, 0])
     blobs.fullAtAppend = false
     parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('wrong') }]
-    await failureOf(open(parts))
+    await captureRejection(open(parts))
     expect([blobs.incoming, parts.upstream.openArchives]).toEqual([0, 0])
     expect(parts.observed.filter((each) => each.startsWith('downloading')).length % 2).toBe(0)
   })
@@ -380,9 +406,9 @@ describe('an archive that is cached', () => {
     const parts = await published()
     await open(parts)
     await parts.upstream.publish('1.0.0', { generation: 2 })
-    parts.clock.advance(freshness.freshForMs)
+    parts.clock.advance(testFreshness.freshForMs)
     parts.upstream.beforeVersions = () => {
-      throw outage()
+      throw originUnreachableError()
     }
     expect(await open(parts)).toEqual({ text: '1.0.0 linux_amd64 generation 1', outcome: 'hit' })
   })
@@ -400,7 +426,7 @@ describe('an archive that is cached', () => {
     await open(parts)
     await parts.blobs.quarantine(parts.upstream.digest('1.0.0', 'linux_amd64'))
     await parts.upstream.publish('1.0.0', { generation: 2 })
-    expect(await failureOf(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
+    expect(await captureRejection(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
     expect(parts.observed).toContain('changed')
   })
 })
@@ -414,7 +440,7 @@ describe('ArchiveCache.describe', () => {
     expect(await describeArchive(parts)).toEqual({ value: { digest, size: undefined }, outcome: 'miss' })
     expect(await describeArchive(parts)).toEqual({ value: { digest, size: undefined }, outcome: 'coalesced' })
     const opening = open(parts)
-    await settle()
+    await flushEventLoop()
     gate.resolve()
     expect((await opening).outcome).toBe('coalesced')
     expect(parts.upstream.count('archive')).toBe(1)
@@ -432,17 +458,17 @@ describe('ArchiveCache.describe', () => {
   it('describing the archive of an unpublished platform fails with PLATFORM_NOT_FOUND', async () => {
     const parts = await published()
     const plan9 = { ...linux, platform: parsePlatform('plan9_amd64') }
-    expect(await failureOf(describeArchive(parts, plan9))).toMatchObject({ code: 'PLATFORM_NOT_FOUND' })
+    expect(await captureRejection(describeArchive(parts, plan9))).toMatchObject({ code: 'PLATFORM_NOT_FOUND' })
   })
 
   it('a failed background download causes no unhandled rejection', async () => {
     const parts = await published()
     parts.upstream.beforeArchive = () => {
-      throw outage()
+      throw originUnreachableError()
     }
     await describeArchive(parts)
     await parts.archives.idle()
-    await settle()
+    await flushEventLoop()
   })
 })
 
@@ -464,27 +490,31 @@ describe('eviction right after a download', () => {
     const blobs = new VanishingBlobs()
     const parts = await published({ blobs })
     blobs.vanish = 2
-    const { value } = await parts.archives.open(linux, newCall())
+    const { value } = await parts.archives.open(linux, createTestContext())
     await value[Symbol.asyncDispose]()
     expect(parts.upstream.requests.filter((requested) => requested.startsWith('archive'))).toHaveLength(3)
     blobs.vanish = 100
-    expect(await failureOf(parts.archives.open(linux, newCall()))).toMatchObject({ code: 'STORAGE_FAILED' })
+    expect(await captureRejection(parts.archives.open(linux, createTestContext()))).toMatchObject({
+      code: 'STORAGE_FAILED',
+    })
   })
 })
 
 it('an archive is not downloaded twice if purge --forget runs during its download', async () => {
   const parts = await published()
-  parts.upstream.beforeArchive = () => writeTo(parts.providerStore).deleteVersion(widgetV1, { forget: true })
+  parts.upstream.beforeArchive = () =>
+    createLockingWriter(parts.providerStore).deleteVersion(widgetV1ReleaseId, { forget: true })
   expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
   expect(parts.upstream.count('archive')).toBe(1)
 })
 
 it('an archive fetch fails and leaves no file if purge --forget interrupts both attempts', async () => {
-  const parts: TestParts = await published({
-    findUnsafeEntry: async () => void (await writeTo(parts.providerStore).deleteVersion(widgetV1, { forget: true })),
+  const parts: ProviderTestParts = await published({
+    findUnsafeEntry: async () =>
+      void (await createLockingWriter(parts.providerStore).deleteVersion(widgetV1ReleaseId, { forget: true })),
   })
   const remove = parts.blobs.delete.bind(parts.blobs)
-  parts.blobs.delete = (digest) => settle().then(() => remove(digest))
-  expect(await failureOf(open(parts))).toMatchObject({ code: 'UPSTREAM_INVALID' })
+  parts.blobs.delete = (digest) => flushEventLoop().then(() => remove(digest))
+  expect(await captureRejection(open(parts))).toMatchObject({ code: 'UPSTREAM_INVALID' })
   expect(await parts.blobs.stat(parts.upstream.digest('1.0.0', 'linux_amd64'))).toBeUndefined()
 })

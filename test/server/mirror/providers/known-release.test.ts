@@ -1,17 +1,17 @@
 import { describe, expect, it } from 'vitest'
 import {
-  isEmpty,
-  knownRelease,
-  problemsOf,
-  releaseWithGaps,
+  getErrorsByPlatform,
+  hasNoPackages,
+  toPartialReleaseState,
+  toReleaseState,
 } from '../../../../src/server/mirror/providers/known-release.ts'
-import type { Release } from '../../../../src/server/mirror/providers/release-record.ts'
+import type { ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import type { AuthenticatedRelease } from '../../../../src/terraform/verify/authenticate-release.ts'
-import { v1, widgetV1 } from '../parts-fixture.ts'
-import { outage, sha256 } from '../scripted-upstream.ts'
+import { VERSION_1_0_0, widgetV1ReleaseId } from '../parts-fixture.ts'
+import { originUnreachableError, sha256OfBytes } from '../scripted-upstream.ts'
 
-const digest = sha256(Buffer.from('a'))
+const digest = sha256OfBytes(Buffer.from('a'))
 const at = '2026-11-30T12:00:00.000Z'
 const platform = {
   filename: 'widget.zip',
@@ -24,11 +24,11 @@ const platform = {
   documentUrl: 'https://registry.example.test/',
 }
 
-function release(...platforms: string[]): Release {
+function release(...platforms: string[]): ReleaseRecord {
   return {
     format: 1,
     address: 'registry.example.test/acme/widget',
-    version: v1,
+    version: VERSION_1_0_0,
     spelling: '1.0.0',
     generation: 1,
     firstSeenAt: at,
@@ -44,7 +44,7 @@ function createResponse(fields: Partial<AuthenticatedRelease>): AuthenticatedRel
   return { ...lists, filenames: new Map(), evidence: new Map(), signed: false, mayBeMixed: false, ...fields }
 }
 
-const down = outage()
+const down = originUnreachableError()
 const inferred = { filename: 'widget_darwin.zip', digest, authentication: { rule: 'stated-checksum' as const, digest } }
 const gaps = createResponse({
   refused: [{ platform: parsePlatform('windows_386'), error: down }],
@@ -59,7 +59,7 @@ const gaps = createResponse({
 })
 
 describe('errors for missing platforms', () => {
-  const problems = problemsOf(gaps, widgetV1)
+  const problems = getErrorsByPlatform(gaps, widgetV1ReleaseId)
 
   it('every requested platform that was not accepted has an error', () => {
     const names = ['windows_386', 'darwin_arm64', 'freebsd_arm', 'linux_arm', 'linux_386']
@@ -77,35 +77,35 @@ describe('errors for missing platforms', () => {
   })
 
   it("a platform's fetch error is dropped if the platform is already recorded", () => {
-    const known = releaseWithGaps(release('windows_386'), gaps, problems)
+    const known = toPartialReleaseState(release('windows_386'), gaps, problems)
     expect([...known.problems.keys()]).not.toContain('windows_386')
   })
 })
 
 describe('platforms without a response', () => {
   it('a platform whose metadata request failed is inferred if SHA256SUMS lists it', () => {
-    const known = releaseWithGaps(release('linux_amd64'), gaps, new Map())
+    const known = toPartialReleaseState(release('linux_amd64'), gaps, new Map())
     expect(known.inferred).toEqual(new Map([['darwin_arm64', inferred]]))
     expect(known.unanswered).toBe(down)
   })
 
   it('a failed metadata request is ignored if its platform is already recorded', () => {
-    const known = releaseWithGaps(release('darwin_arm64', 'freebsd_arm'), gaps, new Map())
+    const known = toPartialReleaseState(release('darwin_arm64', 'freebsd_arm'), gaps, new Map())
     expect([known.inferred.size, known.unanswered]).toEqual([0, undefined])
   })
 
   it('unresolved platforms carry over to a newer release record, unless it includes them', () => {
-    const before = releaseWithGaps(release('linux_amd64'), gaps, problemsOf(gaps, widgetV1))
-    const now = knownRelease(release('linux_amd64', 'darwin_arm64', 'linux_arm'), before)
+    const before = toPartialReleaseState(release('linux_amd64'), gaps, getErrorsByPlatform(gaps, widgetV1ReleaseId))
+    const now = toReleaseState(release('linux_amd64', 'darwin_arm64', 'linux_arm'), before)
     expect(now.inferred.size).toBe(0)
     expect([...now.problems.keys()]).toEqual(['windows_386', 'freebsd_arm', 'linux_386'])
     expect(now.unanswered).toBe(down)
-    expect(knownRelease(release('linux_amd64'))).toMatchObject({ inferred: new Map(), problems: new Map() })
+    expect(toReleaseState(release('linux_amd64'))).toMatchObject({ inferred: new Map(), problems: new Map() })
   })
 })
 
 it('a release is empty only if it has neither recorded nor inferred platforms', () => {
-  expect(isEmpty(knownRelease(release()))).toBe(true)
-  expect(isEmpty(knownRelease(release('linux_amd64')))).toBe(false)
-  expect(isEmpty(releaseWithGaps(release(), gaps, new Map()))).toBe(false)
+  expect(hasNoPackages(toReleaseState(release()))).toBe(true)
+  expect(hasNoPackages(toReleaseState(release('linux_amd64')))).toBe(false)
+  expect(hasNoPackages(toPartialReleaseState(release(), gaps, new Map()))).toBe(false)
 })

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
-import { type LocalMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { type InProcessTestMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import type { Publication } from '../../../fixtures/origin/release.ts'
-import { askDownload, fetchPackage } from '../../../fixtures/registry-client.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import type { PublishProviderOptions } from '../../../fixtures/origin/release.ts'
+import { fetchProviderPackage, requestDownloadMetadata } from '../../../fixtures/registry-client.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const MINUTE = 60_000
@@ -18,7 +18,7 @@ const config = { upstream: { retries: 0 } }
 const clock = new TestClock()
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let mirror: LocalMirror
+let mirror: InProcessTestMirror
 let provider: string
 
 beforeAll(async () => {
@@ -32,10 +32,16 @@ beforeEach(() => {
 })
 afterAll(() => opened.disposeAsync())
 
-const publish = (more: Partial<Publication> = {}) => origin.publish({ provider, version, platforms, ...more })
+const publish = (more: Partial<PublishProviderOptions> = {}) =>
+  origin.publish({ provider, version, platforms, ...more })
 const archives = async () => (await mirror.version(provider, version)).json().archives
 const refresh = async () =>
-  (await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: `${HOST}/${provider}`, version } })).text
+  (
+    await requestAdmin(mirror, '/refresh', {
+      method: 'POST',
+      body: { address: `${REGISTRY_HOST}/${provider}`, version },
+    })
+  ).text
 
 /** Requests for the version list, download metadata, SHA256SUMS, the signature and archives. */
 const counts = () =>
@@ -47,7 +53,7 @@ async function init(platform = 'linux_amd64'): Promise<void> {
   expect((await mirror.archive(provider, version, platform)).status).toBe(200)
 }
 
-async function cached(more: Partial<Publication> = {}) {
+async function cached(more: Partial<PublishProviderOptions> = {}) {
   const release = await publish(more)
   await init()
   return release
@@ -56,11 +62,11 @@ async function cached(more: Partial<Publication> = {}) {
 test('a first install costs five origin requests, each further platform two, and an expired list one', async () => {
   await cached()
   expect(counts()).toEqual([1, 1, 1, 1, 1])
-  await Promise.all(platforms.flatMap((each) => [init(each), fetchPackage(mirror, provider, version, each)]))
+  await Promise.all(platforms.flatMap((each) => [init(each), fetchProviderPackage(mirror, provider, version, each)]))
   expect(counts()).toEqual([1, 6, 1, 1, 6])
   clock.advance(6 * MINUTE)
   await init()
-  await fetchPackage(mirror, provider, version, MAC)
+  await fetchProviderPackage(mirror, provider, version, MAC)
   expect(counts()).toEqual([2, 6, 1, 1, 6])
 })
 
@@ -69,7 +75,7 @@ test('uncached platforms of a known release install while the registry is down, 
   origin.fault({ kind: ['versions', 'download', 'sums', 'signature'] }, { status: 500 })
   await mirror.restart()
   expect((await archives())[MAC].hashes).toEqual([expect.stringMatching(/^zh:/), release.package(MAC).h1])
-  const { document, sums, signature, archive } = await fetchPackage(mirror, provider, version, MAC)
+  const { document, sums, signature, archive } = await fetchProviderPackage(mirror, provider, version, MAC)
   const links = { download_url: '', shasums_url: '', shasums_signature_url: '' }
   expect({ ...document, ...links }).toEqual({ ...release.document(MAC), ...links })
   expect([sums.body, signature.body, archive.body]).toEqual([
@@ -86,7 +92,7 @@ test.each([
   const release = await cached()
   const outage = Promise.withResolvers<void>()
   origin.fault({ kind: 'download', ...only }, { until: outage.promise })
-  const { archive } = await fetchPackage(mirror, provider, version, MAC).finally(outage.resolve)
+  const { archive } = await fetchProviderPackage(mirror, provider, version, MAC).finally(outage.resolve)
   expect(archive.body).toEqual(await release.package(MAC).bytes())
 })
 
@@ -96,7 +102,7 @@ test.each([
 ])('a platform is not served if its download metadata %s', async (_, status) => {
   await cached({ document: (given, name) => (name === MAC ? { ...given, shasum: 'a'.repeat(64) } : given) })
   if (status === 404) origin.fault({ kind: 'download', platform: MAC }, { status })
-  expect((await askDownload(mirror, provider, version, MAC)).status).toBe(status)
+  expect((await requestDownloadMetadata(mirror, provider, version, MAC)).status).toBe(status)
   expect(Object.keys(await archives()).sort()).toEqual(platforms.filter((name) => name !== MAC))
 })
 
@@ -110,35 +116,36 @@ test('a platform whose metadata contradicts SHA256SUMS is not served, even if ot
 test.each([404, 503])('download metadata that fails with %i is not requested again for each client', async (status) => {
   await cached()
   origin.fault({ kind: 'download' }, { status })
-  await askDownload(mirror, provider, version, MAC)
+  await requestDownloadMetadata(mirror, provider, version, MAC)
   const before = counts()
-  for (const each of platforms) expect((await askDownload(mirror, provider, version, each)).status).toBe(200)
+  for (const each of platforms)
+    expect((await requestDownloadMetadata(mirror, provider, version, each)).status).toBe(200)
   expect(counts()).toEqual(before)
   clock.advance(MINUTE)
-  await askDownload(mirror, provider, version, MAC)
+  await requestDownloadMetadata(mirror, provider, version, MAC)
   expect(counts()).not.toEqual(before)
 })
 
 test('warming all platforms of a known release leaves out one that the origin lacks', async () => {
   await cached()
   origin.fault({ kind: 'download', platform: MAC }, { status: 404 })
-  const body = { providers: [{ source: `${HOST}/${provider}`, version }], platforms: ['*'] }
-  const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
+  const body = { providers: [{ source: `${REGISTRY_HOST}/${provider}`, version }], platforms: ['*'] }
+  const { json: job } = await requestAdmin(mirror, '/warm', { method: 'POST', body })
   await expect
-    .poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json)
+    .poll(async () => (await requestAdmin(mirror, `/jobs/${job.id}`)).json)
     .toMatchObject({ state: 'done', progress: { total: 5 }, outcomes: { done: 4, held: 1 } })
 })
 
 test('an uncached platform of a known release installs after the signing key was rotated', async () => {
   await cached(SAME_BYTES)
-  const { signature } = await publish({ ...SAME_BYTES, key: await createOriginKey() })
-  expect((await fetchPackage(mirror, provider, version, MAC)).signature.body).toEqual(signature)
+  const { signature } = await publish({ ...SAME_BYTES, key: await createOriginSigningKey() })
+  expect((await fetchProviderPackage(mirror, provider, version, MAC)).signature.body).toEqual(signature)
 })
 
 test('a withdrawn version keeps the metadata of all platforms', async () => {
   await cached()
   origin.withdraw(provider, version)
-  expect((await askDownload(mirror, provider, version, MAC)).status).toBe(200)
+  expect((await requestDownloadMetadata(mirror, provider, version, MAC)).status).toBe(200)
   expect(Object.keys(await archives())).toHaveLength(6)
 })
 
@@ -156,7 +163,7 @@ test('refresh does not report platforms that were derived from SHA256SUMS as new
 
 test.each<[string, () => unknown]>([
   ['by refresh', refresh],
-  ['when another platform is requested', () => askDownload(mirror, provider, version, MAC)],
+  ['when another platform is requested', () => requestDownloadMetadata(mirror, provider, version, MAC)],
   ['after a restart', () => mirror.restart()],
   [
     'after an hour, even if it was used in between',

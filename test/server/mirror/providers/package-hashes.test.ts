@@ -1,11 +1,11 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { type Hasher, PackageHashes } from '../../../../src/server/mirror/providers/package-hashes.ts'
+import { PackageHashCache, type ZipHasher } from '../../../../src/server/mirror/providers/package-hashes.ts'
 import { type PackageHash, parsePackageHash, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { hashPackageZip } from '../../../../src/terraform/verify/package-h1.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
-import { recordingLog, settle } from '../parts-fixture.ts'
-import { sha256 } from '../scripted-upstream.ts'
+import { createRecordingLog, flushEventLoop } from '../parts-fixture.ts'
+import { sha256OfBytes } from '../scripted-upstream.ts'
 
 function h1(letter: string): PackageHash {
   const hash = parsePackageHash(`h1:${letter.repeat(43)}=`)
@@ -15,10 +15,10 @@ function h1(letter: string): PackageHash {
 
 const correctHash = h1('T')
 const zip = Buffer.from('an archive')
-const digest: Sha256 = sha256(zip)
+const digest: Sha256 = sha256OfBytes(zip)
 
 interface Fixture {
-  readonly hashes: PackageHashes
+  readonly hashes: PackageHashCache
   readonly records: MemoryRecordStore
   readonly lines: Record<string, unknown>[]
   hashed: number
@@ -26,14 +26,14 @@ interface Fixture {
 }
 
 function createHashes(
-  hash: Hasher['hash'] = async () => ({ hashes: [correctHash] }),
+  hash: ZipHasher['hash'] = async () => ({ hashes: [correctHash] }),
   records = new MemoryRecordStore(),
 ) {
   const blobs = new MemoryBlobStore()
-  const { log, lines } = recordingLog()
+  const { log, lines } = createRecordingLog()
   const disposed = Promise.withResolvers<never>()
   disposed.promise.catch(() => undefined)
-  const hasher: Hasher = {
+  const hasher: ZipHasher = {
     hash: (path) => {
       fixture.hashed += 1
       return Promise.race([hash(path), disposed.promise])
@@ -41,7 +41,7 @@ function createHashes(
     [Symbol.asyncDispose]: async () => disposed.reject(new Error('the hasher is closed')),
   }
   const fixture: Fixture = {
-    hashes: new PackageHashes({ records, blobs, hasher, isInUse: () => fixture.isInUse === true, log }),
+    hashes: new PackageHashCache({ records, blobs, hasher, isInUse: () => fixture.isInUse === true, log }),
     records,
     lines,
     hashed: 0,
@@ -57,12 +57,12 @@ describe('the h1 of an archive', () => {
     expect(await fixture.hashes.find(digest)).toBeUndefined()
     await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
     fixture.hashes.ensure(digest, [], 'acme/widget')
-    await settle()
+    await flushEventLoop()
     expect(fixture.hashed).toBe(1)
     const next = await createHashes(undefined, fixture.records)
     expect(await next.hashes.find(digest)).toEqual([correctHash])
     next.hashes.ensure(digest, [], 'acme/widget')
-    await settle()
+    await flushEventLoop()
     expect(next.hashed).toBe(0)
   })
 
@@ -99,7 +99,7 @@ describe('the h1 of an archive', () => {
     })
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => fixture.lines.length).toBe(1)
-    await settle()
+    await flushEventLoop()
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
   })
@@ -126,9 +126,9 @@ describe('the h1 of an archive', () => {
 
   it('no h1 hash is computed for an archive that is no longer cached', async () => {
     const fixture = await createHashes()
-    const other = sha256(Buffer.from('gone'))
+    const other = sha256OfBytes(Buffer.from('gone'))
     fixture.hashes.ensure(other, [], 'acme/widget')
-    await settle()
+    await flushEventLoop()
     expect(await fixture.hashes.find(other)).toBeUndefined()
     expect([fixture.hashed, fixture.lines.length]).toEqual([0, 0])
   })
@@ -170,7 +170,7 @@ describe('PackageHashCache.close', () => {
     await fixture.hashes.close()
     result.resolve({ hashes: [correctHash] })
     fixture.hashes.ensure(digest, [], 'acme/widget')
-    await settle()
+    await flushEventLoop()
     expect(await fixture.records.children(['hashes'])).toEqual([])
     expect(fixture.hashed).toBe(1)
   })
@@ -182,14 +182,14 @@ describe('PackageHashCache.close', () => {
     const records = new MemoryRecordStore()
     // This hasher succeeds just as it is closed, instead of aborting.
     let hashed = 0
-    const hasher: Hasher = {
+    const hasher: ZipHasher = {
       hash: () => {
         hashed += 1
         return result.promise
       },
       [Symbol.asyncDispose]: async () => result.resolve({ hashes: [correctHash] }),
     }
-    const hashes = new PackageHashes({ records, blobs, hasher, log: recordingLog().log })
+    const hashes = new PackageHashCache({ records, blobs, hasher, log: createRecordingLog().log })
     hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => hashed).toBe(1)
     await hashes.close()

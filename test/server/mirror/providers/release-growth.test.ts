@@ -1,23 +1,23 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { CachedVersion } from '../../../../src/server/mirror/providers/provider-records.ts'
+import type { ProviderVersionRecords } from '../../../../src/server/mirror/providers/provider-records.ts'
 import {
-  type Candidate,
-  createRelease,
-  findChangedFiles,
-  isSameEvidence,
-  isSameRelease,
-  releaseChanged,
+  buildReleaseRecord,
+  findChangedReleaseFiles,
+  isSameReleaseRecord,
+  matchesRecordedPackage,
+  type ProposedRelease,
+  releaseChangedError,
 } from '../../../../src/server/mirror/providers/release-growth.ts'
-import { allChecksums, Release } from '../../../../src/server/mirror/providers/release-record.ts'
+import { getAllChecksumFileDigests, ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import type {
   AuthenticatedPackage,
   AuthenticatedRelease,
 } from '../../../../src/terraform/verify/authenticate-release.ts'
-import { v1, widgetV1 } from '../parts-fixture.ts'
-import { sha256 } from '../scripted-upstream.ts'
+import { VERSION_1_0_0, widgetV1ReleaseId } from '../parts-fixture.ts'
+import { sha256OfBytes } from '../scripted-upstream.ts'
 
 const AT = '2026-11-30T12:00:00.000Z'
 const LATER = '2026-12-01T12:00:00.000Z'
@@ -31,7 +31,9 @@ function filenameOf(name: string): string {
 
 /** An accepted origin response. `answered` lists the platforms whose metadata arrived. */
 function authenticated(files: Files, { answered = Object.keys(files), sums = true } = {}): AuthenticatedRelease {
-  const digests = new Map(Object.entries(files).map(([name, text]) => [filenameOf(name), sha256(Buffer.from(text))]))
+  const digests = new Map(
+    Object.entries(files).map(([name, text]) => [filenameOf(name), sha256OfBytes(Buffer.from(text))]),
+  )
   const text = Buffer.from(JSON.stringify([...digests]))
   const packages = answered.flatMap((name): AuthenticatedPackage[] => {
     const digest = digests.get(filenameOf(name))
@@ -53,7 +55,7 @@ function authenticated(files: Files, { answered = Object.keys(files), sums = tru
         },
         digest,
         authentication: sums
-          ? { rule: 'unsigned-checksums', digest, sums: sha256(text) }
+          ? { rule: 'unsigned-checksums', digest, sums: sha256OfBytes(text) }
           : { rule: 'stated-checksum', digest },
         statedHashes: [],
       },
@@ -65,7 +67,7 @@ function authenticated(files: Files, { answered = Object.keys(files), sums = tru
     absent: [],
     unanswered: [],
     filenames: sums ? digests : new Map(),
-    evidence: new Map(sums ? [[sha256(text), text]] : []),
+    evidence: new Map(sums ? [[sha256OfBytes(text), text]] : []),
     signed: false,
     mayBeMixed: false,
     notes: [],
@@ -76,28 +78,32 @@ function authenticated(files: Files, { answered = Object.keys(files), sums = tru
 function withSignature(response: AuthenticatedRelease, text: string): AuthenticatedRelease {
   const packages = response.packages.map((each): AuthenticatedPackage => {
     if (each.authentication.rule !== 'unsigned-checksums') return each
-    return { ...each, authentication: { ...each.authentication, signature: sha256(Buffer.from(text)) } }
+    return { ...each, authentication: { ...each.authentication, signature: sha256OfBytes(Buffer.from(text)) } }
   })
   return { ...response, packages }
 }
 
-function candidate(response: AuthenticatedRelease, previous?: Release, fields: Partial<Candidate> = {}): Candidate {
-  const cached: CachedVersion = { release: previous, frozen: undefined, archives: new Map() }
-  const listed = { version: v1, spelling: 'v1.0', protocols: [], platforms: [] }
-  return { id: widgetV1, listed, offered: response, cached, missing: [], at: AT, ...fields }
+function candidate(
+  response: AuthenticatedRelease,
+  previous?: ReleaseRecord,
+  fields: Partial<ProposedRelease> = {},
+): ProposedRelease {
+  const cached: ProviderVersionRecords = { release: previous, frozen: undefined, archives: new Map() }
+  const listed = { version: VERSION_1_0_0, spelling: 'v1.0', protocols: [], platforms: [] }
+  return { id: widgetV1ReleaseId, listed, offered: response, cached, missing: [], at: AT, ...fields }
 }
 
 /** The error for the first known file that a candidate changes. */
-function findChange(change: Candidate): MirrorError | undefined {
-  const [file] = findChangedFiles(change)
-  return file && releaseChanged(change.id, file)
+function findChange(change: ProposedRelease): MirrorError | undefined {
+  const [file] = findChangedReleaseFiles(change)
+  return file && releaseChangedError(change.id, file)
 }
 
-function adopt(files: Files, previous?: Release, options?: Parameters<typeof authenticated>[1]): Release {
-  return createRelease(candidate(authenticated(files, options), previous)).release
+function adopt(files: Files, previous?: ReleaseRecord, options?: Parameters<typeof authenticated>[1]): ReleaseRecord {
+  return buildReleaseRecord(candidate(authenticated(files, options), previous)).release
 }
 
-function digestsOf(release: Release): Record<string, string> {
+function digestsOf(release: ReleaseRecord): Record<string, string> {
   return Object.fromEntries(release.files.map(({ filename, digest }) => [filename, digest]))
 }
 
@@ -105,7 +111,7 @@ const first = adopt({ linux_amd64: 'a', manifest: 'm' })
 
 describe('the first response for a release', () => {
   it("a new release record is generation 1, with every SHA256SUMS entry and the origin's metadata", () => {
-    const { release, evidence } = createRelease(candidate(authenticated({ linux_amd64: 'a', manifest: 'm' })))
+    const { release, evidence } = buildReleaseRecord(candidate(authenticated({ linux_amd64: 'a', manifest: 'm' })))
     expect(release).toMatchObject({
       address: 'registry.example.test/acme/widget',
       version: '1.0.0',
@@ -116,13 +122,13 @@ describe('the first response for a release', () => {
       platforms: { linux_amd64: { document: { os: 'x', unknown: 'kept' } } },
     })
     expect(release.files.map(({ filename }) => filename)).toEqual([filenameOf('linux_amd64'), filenameOf('manifest')])
-    expect(Release.parse(JSON.parse(JSON.stringify(release)))).toEqual(release)
+    expect(ReleaseRecord.parse(JSON.parse(JSON.stringify(release)))).toEqual(release)
     // The blobs are SHA256SUMS and the large fields that all platforms share.
     const { signingKeys, packages, document } = release.platforms.linux_amd64 ?? {}
     expect(document).not.toHaveProperty('signing_keys')
     expect(document).not.toHaveProperty('packages')
     const blobs = new Map([...evidence].map(([digest, bytes]) => [digest, Buffer.from(bytes).toString()]))
-    for (const [digest, bytes] of evidence) expect(sha256(bytes)).toBe(digest)
+    for (const [digest, bytes] of evidence) expect(sha256OfBytes(bytes)).toBe(digest)
     expect(signingKeys && blobs.get(signingKeys)).toBe('{"gpg_public_keys":[]}')
     expect(packages && blobs.get(packages)).toBe('{"big":true}')
     expect(evidence.size).toBe(3)
@@ -130,7 +136,7 @@ describe('the first response for a release', () => {
 
   it('a release record is complete unless a requested platform is missing', () => {
     const response = authenticated({ linux_amd64: 'a' })
-    const release = (missing: string[]) => createRelease(candidate(response, undefined, { missing })).release
+    const release = (missing: string[]) => buildReleaseRecord(candidate(response, undefined, { missing })).release
     expect(release([]).complete).toBe(true)
     expect(release(['darwin_arm64']).complete).toBe(false)
   })
@@ -138,19 +144,21 @@ describe('the first response for a release', () => {
 
 describe('later responses for a release', () => {
   it('a release can gain platforms without starting a new generation', () => {
-    const grown = createRelease(
+    const grown = buildReleaseRecord(
       candidate(authenticated({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' }), first, { at: LATER }),
     ).release
     expect(grown).toMatchObject({ generation: 1, firstSeenAt: AT, recordedAt: LATER })
     expect(Object.keys(grown.platforms)).toEqual(['linux_amd64', 'darwin_arm64'])
     expect(digestsOf(grown)).toMatchObject(digestsOf(first))
-    expect(isSameRelease(first, grown)).toBe(false)
+    expect(isSameReleaseRecord(first, grown)).toBe(false)
   })
 
   it('an identical origin response leaves the release record unchanged', () => {
-    const again = createRelease(candidate(authenticated({ linux_amd64: 'a', manifest: 'm' }), first, { at: LATER }))
-    expect(isSameRelease(first, again.release)).toBe(true)
-    expect(isSameRelease(undefined, first)).toBe(false)
+    const again = buildReleaseRecord(
+      candidate(authenticated({ linux_amd64: 'a', manifest: 'm' }), first, { at: LATER }),
+    )
+    expect(isSameReleaseRecord(first, again.release)).toBe(true)
+    expect(isSameReleaseRecord(undefined, first)).toBe(false)
   })
 
   it('a changed archive digest is reported with both digests, and starts a new release generation', () => {
@@ -161,13 +169,13 @@ describe('later responses for a release', () => {
         address: 'registry.example.test/acme/widget',
         version: '1.0.0',
         filename: filenameOf('linux_amd64'),
-        held: sha256(Buffer.from('a')),
-        offered: sha256(Buffer.from('b')),
+        held: sha256OfBytes(Buffer.from('a')),
+        offered: sha256OfBytes(Buffer.from('b')),
       },
     })
-    const { release } = createRelease({ ...change, at: LATER })
+    const { release } = buildReleaseRecord({ ...change, at: LATER })
     expect(release).toMatchObject({ generation: 2, firstSeenAt: LATER })
-    expect(digestsOf(release)).toEqual({ [filenameOf('linux_amd64')]: sha256(Buffer.from('b')) })
+    expect(digestsOf(release)).toEqual({ [filenameOf('linux_amd64')]: sha256OfBytes(Buffer.from('b')) })
   })
 
   it('a file that disappears from SHA256SUMS counts as a changed release', () => {
@@ -200,19 +208,19 @@ describe('later responses for a release', () => {
       { answered: ['linux_amd64'] },
     )
     const missing = ['darwin_arm64']
-    expect(createRelease(candidate(response, first, { missing })).release.complete).toBe(false)
+    expect(buildReleaseRecord(candidate(response, first, { missing })).release.complete).toBe(false)
     const whole = adopt({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' })
-    expect(createRelease(candidate(response, whole, { missing })).release).toEqual({ ...whole, recordedAt: AT })
+    expect(buildReleaseRecord(candidate(response, whole, { missing })).release).toEqual({ ...whole, recordedAt: AT })
     // But not if it is another generation, which knows nothing of the old platforms.
     const changed = authenticated({ linux_amd64: 'x', darwin_arm64: 'y' }, { answered: ['linux_amd64'] })
-    expect(createRelease(candidate(changed, whole, { missing })).release).toMatchObject({
+    expect(buildReleaseRecord(candidate(changed, whole, { missing })).release).toMatchObject({
       generation: 2,
       complete: false,
     })
   })
 
   it('a release record keeps up to 32 outdated checksum files for clients that still request them', () => {
-    const sums = (release: Release | undefined) => [...allChecksums(release ?? first)]
+    const sums = (release: ReleaseRecord | undefined) => [...getAllChecksumFileDigests(release ?? first)]
     expect(first).not.toHaveProperty('outdatedChecksums')
     const grown = adopt({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' }, first)
     expect(grown.outdatedChecksums).toEqual(sums(first))
@@ -228,18 +236,20 @@ describe('later responses for a release', () => {
 
   it('a recorded signature file is kept if a later response lacks it but has the same checksums', () => {
     const signed = withSignature(authenticated({ linux_amd64: 'a' }), 'S')
-    const { release } = createRelease(candidate(signed))
-    const again = createRelease(candidate(authenticated({ linux_amd64: 'a' }), release)).release
+    const { release } = buildReleaseRecord(candidate(signed))
+    const again = buildReleaseRecord(candidate(authenticated({ linux_amd64: 'a' }), release)).release
     expect(again.platforms).toEqual(release.platforms)
-    const changed = createRelease(candidate(authenticated({ linux_amd64: 'b' }), release)).release
+    const changed = buildReleaseRecord(candidate(authenticated({ linux_amd64: 'b' }), release)).release
     expect(changed.platforms.linux_amd64?.authentication).not.toHaveProperty('signature')
-    const renewed = createRelease(candidate(withSignature(authenticated({ linux_amd64: 'a' }), 'T'), release)).release
-    expect(renewed.platforms.linux_amd64?.authentication).toMatchObject({ signature: sha256(Buffer.from('T')) })
+    const renewed = buildReleaseRecord(
+      candidate(withSignature(authenticated({ linux_amd64: 'a' }), 'T'), release),
+    ).release
+    expect(renewed.platforms.linux_amd64?.authentication).toMatchObject({ signature: sha256OfBytes(Buffer.from('T')) })
   })
 
   it('a package matches its record despite a new URL or missing signature, but not with new keys', () => {
     const response = withSignature(authenticated({ linux_amd64: 'a' }), 'S')
-    const record = createRelease(candidate(response)).release.platforms.linux_amd64
+    const record = buildReleaseRecord(candidate(response)).release.platforms.linux_amd64
     const [same] = response.packages
     if (same === undefined) throw new Error('no package')
     const change = (published: Partial<typeof same.published>) => ({
@@ -247,21 +257,21 @@ describe('later responses for a release', () => {
       published: { ...same.published, ...published },
     })
     const document = same.published.document
-    expect(isSameEvidence(record, same)).toBe(true)
-    expect(isSameEvidence(record, change({ archiveUrl: 'https://files.example.test/?signed=2' }))).toBe(true)
+    expect(matchesRecordedPackage(record, same)).toBe(true)
+    expect(matchesRecordedPackage(record, change({ archiveUrl: 'https://files.example.test/?signed=2' }))).toBe(true)
     const [unsigned = same] = authenticated({ linux_amd64: 'a' }).packages
-    expect(isSameEvidence(record, unsigned)).toBe(true)
+    expect(matchesRecordedPackage(record, unsigned)).toBe(true)
     const keys = { gpg_public_keys: [{ ascii_armor: 'new' }] }
-    expect(isSameEvidence(record, change({ document: { ...document, signing_keys: keys } }))).toBe(false)
-    expect(isSameEvidence(record, change({ document: { ...document, packages: { big: false } } }))).toBe(false)
-    expect(isSameEvidence(record, change({ protocols: ['6.0'] }))).toBe(false)
+    expect(matchesRecordedPackage(record, change({ document: { ...document, signing_keys: keys } }))).toBe(false)
+    expect(matchesRecordedPackage(record, change({ document: { ...document, packages: { big: false } } }))).toBe(false)
+    expect(matchesRecordedPackage(record, change({ protocols: ['6.0'] }))).toBe(false)
     const [renewed = same] = withSignature(authenticated({ linux_amd64: 'a' }), 'T').packages
-    expect(isSameEvidence(record, renewed)).toBe(false)
-    expect(isSameEvidence(undefined, same)).toBe(false)
+    expect(matchesRecordedPackage(record, renewed)).toBe(false)
+    expect(matchesRecordedPackage(undefined, same)).toBe(false)
   })
 
   it('a digest that contradicts a cached archive counts as a change, even without the release record', () => {
-    const cached: CachedVersion = {
+    const cached: ProviderVersionRecords = {
       release: undefined,
       frozen: { format: 1, generation: 1, pinnedAt: AT },
       archives: new Map([
@@ -270,13 +280,13 @@ describe('later responses for a release', () => {
           {
             format: 1,
             address: first.address,
-            version: v1,
+            version: VERSION_1_0_0,
             platform: 'linux_amd64',
             filename: filenameOf('linux_amd64'),
-            digest: sha256(Buffer.from('a')),
+            digest: sha256OfBytes(Buffer.from('a')),
             size: 1,
             generation: 1,
-            authentication: { rule: 'stated-checksum', digest: sha256(Buffer.from('a')) },
+            authentication: { rule: 'stated-checksum', digest: sha256OfBytes(Buffer.from('a')) },
             archiveUrl: 'https://files.example.test/',
             cachedAt: AT,
           },
@@ -301,9 +311,11 @@ describe('any sequence of responses', () => {
       fc.property(responses, fc.option(responses, { nil: undefined }), (response, before) => {
         const previous = before && adopt(before.files, undefined, before)
         const once = adopt(response.files, previous, response)
-        const twice = createRelease(candidate(authenticated(response.files, response), once, { at: LATER })).release
+        const twice = buildReleaseRecord(
+          candidate(authenticated(response.files, response), once, { at: LATER }),
+        ).release
         expect(findChange(candidate(authenticated(response.files, response), once))).toBeUndefined()
-        expect(isSameRelease(once, twice)).toBe(true)
+        expect(isSameReleaseRecord(once, twice)).toBe(true)
       }),
     )
   })
@@ -311,11 +323,11 @@ describe('any sequence of responses', () => {
   it('no recorded file changes or disappears within a generation of a release', () => {
     fc.assert(
       fc.property(fc.array(responses, { minLength: 1, maxLength: 8 }), (history) => {
-        let release: Release | undefined
+        let release: ReleaseRecord | undefined
         for (const response of history) {
           const next = candidate(authenticated(response.files, response), release)
           const changed = findChange(next)
-          const adopted = createRelease(next).release
+          const adopted = buildReleaseRecord(next).release
           expect(adopted.generation).toBe((release?.generation ?? 0) + (changed || release === undefined ? 1 : 0))
           if (release !== undefined && changed === undefined) {
             expect(digestsOf(adopted)).toMatchObject(digestsOf(release))
@@ -338,7 +350,7 @@ describe('any sequence of responses', () => {
         for (const offer of offers) {
           const next = candidate(authenticated(offer.files, offer), release)
           if (findChange(next) !== undefined) continue
-          release = createRelease(next).release
+          release = buildReleaseRecord(next).release
           for (const [filename, digest] of Object.entries(digestsOf(release))) {
             expect(known.get(filename) ?? digest).toBe(digest)
             known.set(filename, digest)

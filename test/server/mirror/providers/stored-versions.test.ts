@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { parseStoredVersions } from '../../../../src/server/mirror/providers/provider-lists.ts'
+import { parseCachedProviderVersions } from '../../../../src/server/mirror/providers/provider-lists.ts'
 import { parseProviderVersions } from '../../../../src/terraform/protocol/provider-versions.ts'
-import { cpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
 
 const source = { host: 'reg.example.test', upstreamUrl: 'https://reg.example.test/v1/providers/acme/widget/versions' }
 
@@ -18,17 +18,17 @@ it('any parsed version list survives a round trip through the cache unchanged', 
   fc.assert(
     fc.property(fc.array(entry), fc.array(fc.string()), (versions, warnings) => {
       const list = parseProviderVersions({ versions, warnings }, source)
-      expect(parseStoredVersions(JSON.parse(JSON.stringify(list)))).toEqual(list)
+      expect(parseCachedProviderVersions(JSON.parse(JSON.stringify(list)))).toEqual(list)
     }),
   )
 })
 
 it('parsing arbitrary JSON as a cached version list returns undefined, and does not throw', () => {
-  fc.assert(fc.property(fc.jsonValue(), (stored) => parseStoredVersions(stored) === undefined))
+  fc.assert(fc.property(fc.jsonValue(), (stored) => parseCachedProviderVersions(stored) === undefined))
 })
 
 it('a cached list of 45,000 versions is parsed in under two seconds of CPU time', () => {
   const versions = Array.from({ length: 45_000 }, (_, n) => ({ version: `0.${n}.0` }))
   const list = parseProviderVersions({ versions }, source)
-  expect(cpuMs(() => parseStoredVersions(list))).toBeLessThan(2_000)
+  expect(measureCpuMs(() => parseCachedProviderVersions(list))).toBeLessThan(2_000)
 })

@@ -1,21 +1,21 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { Repositories } from '../../../../src/server/mirror/repositories/repositories.ts'
+import { GitRepositoryService } from '../../../../src/server/mirror/repositories/repositories.ts'
 import type { RepositoryParts } from '../../../../src/server/mirror/repositories/repository-parts.ts'
 import { parseRepositoryAddress } from '../../../../src/terraform/protocol/repository-address.ts'
-import { everything } from '../parts-fixture.ts'
+import { unrestrictedView } from '../parts-fixture.ts'
 
 const address = parseRepositoryAddress('git.example.test', 'acme/net')
 const request = { body: Buffer.from('want 1234'), protocol: 'version=2', signal: new AbortController().signal }
 
 /** A service with one cached repository, whose responses come from `respond`. */
-function createRepositories(respond: () => AsyncIterable<Uint8Array>): Repositories {
+function createRepositories(respond: () => AsyncIterable<Uint8Array>): GitRepositoryService {
   const parts = {
     copies: { has: async () => true, serveUploadPack: async () => respond() },
     space: { use: (_: unknown, work: () => unknown) => work() },
     source: { isLive: false },
     isAllowed: () => true,
   }
-  return new Repositories(parts as unknown as RepositoryParts)
+  return new GitRepositoryService(parts as unknown as RepositoryParts)
 }
 
 it('git clients that stop reading their packs do not block other clients', async () => {
@@ -25,12 +25,12 @@ it('git clients that stop reading their packs do not block other clients', async
   })
   const stopped = Promise.withResolvers<void>()
   const stuck = Array.from({ length: 20 }, () =>
-    repositories.serveUploadPack(everything, address, request, async (chunks) => {
+    repositories.serveUploadPack(unrestrictedView, address, request, async (chunks) => {
       for await (const chunk of chunks) if (chunk.includes(1)) await stopped.promise
     }),
   )
   const read: string[] = []
-  await repositories.serveUploadPack(everything, address, request, async (chunks) => {
+  await repositories.serveUploadPack(unrestrictedView, address, request, async (chunks) => {
     for await (const chunk of chunks) read.push(String(chunk))
   })
   expect(read).toEqual(['000dpackfile\n', '0011\x01PACK12345678'])
@@ -47,7 +47,7 @@ it('at most eight git packs are built concurrently', async () => {
     yield Buffer.from('PACK')
   })
   const responses = Array.from({ length: 20 }, () =>
-    repositories.serveUploadPack(everything, address, request, async (chunks) => {
+    repositories.serveUploadPack(unrestrictedView, address, request, async (chunks) => {
       for await (const _ of chunks);
     }),
   )
@@ -72,7 +72,7 @@ it.each([
     })
     const stopped = Promise.withResolvers<void>()
     const readSlowly = () =>
-      repositories.serveUploadPack(everything, address, sent, async (chunks) => {
+      repositories.serveUploadPack(unrestrictedView, address, sent, async (chunks) => {
         for await (const _ of chunks) await stopped.promise
       })
     const slow = Array.from({ length: limit }, readSlowly)

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import { RepositorySpace } from '../../../../src/server/mirror/repositories/repository-space.ts'
-import type { RepositoryCopies, StoredCopy } from '../../../../src/server/upstream/repository-copies.ts'
+import { RepositorySpaceTracker } from '../../../../src/server/mirror/repositories/repository-space.ts'
+import type { GitRepositoryStore, StoredGitRepository } from '../../../../src/server/upstream/repository-copies.ts'
 import {
   parseRepositoryAddress,
   type RepositoryAddress,
@@ -13,12 +13,12 @@ const address = (name: string): RepositoryAddress => parseRepositoryAddress('git
 /** Copies by name: their bytes, and when they were last used. */
 function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
   const all = new Map(
-    Object.entries(stored).map(([name, [bytes, usedAt]]): [string, StoredCopy] => [
+    Object.entries(stored).map(([name, [bytes, usedAt]]): [string, StoredGitRepository] => [
       `acme/${name}`,
       { address: address(name), bytes, usedAt, changedAt: 0 },
     ]),
   )
-  const copies: Pick<RepositoryCopies, 'list' | 'touch' | 'delete'> = {
+  const copies: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'> = {
     async *list() {
       yield* all.values()
     },
@@ -26,7 +26,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
     delete: async ({ path }) => void all.delete(path),
   }
   const sums: number[] = []
-  const space = new RepositorySpace({
+  const space = new RepositorySpaceTracker({
     copies,
     pins: { isPinned: (name) => name.endsWith('/pinned') },
     usage: { forget: () => undefined },

@@ -2,19 +2,19 @@ import { randomUUID } from 'node:crypto'
 import { describe, expect, test } from 'vitest'
 import { ActivityLog } from '../../../../src/server/operations/activity/activity-log.ts'
 import {
-  fromStored,
-  type Rejection,
-  type Requests,
-  withoutCallers,
+  anonymizeActivity,
+  type CallerRequestSummary,
+  type RejectedRequestSummary,
+  upgradeStoredActivity,
 } from '../../../../src/server/operations/activity/activity-record.ts'
 
 const DAY_MS = 86_400_000
 
-function fetchOf(version: string, at: number, caller = 'ci', project = ''): Requests {
+function fetchOf(version: string, at: number, caller = 'ci', project = ''): CallerRequestSummary {
   return { item: `a.example/acme/widget ${version}`, caller, project, firstAt: at, lastAt: at, count: 1 }
 }
 
-function rejectionOf(...request: Parameters<typeof fetchOf>): Rejection {
+function rejectionOf(...request: Parameters<typeof fetchOf>): RejectedRequestSummary {
   return { ...fetchOf(...request), code: 'X', message: '', requestId: `id-${request[1]}` }
 }
 
@@ -47,10 +47,10 @@ describe('a full activity log', () => {
       .add({ fetches: times(12_000, (at) => fetchOf(`1.0.${at}`, at)) })
       .toRecord()
     expect([fetches[0]?.lastAt, coverage.versionsDroppedUntil]).toEqual([3_010, 3_009])
-    expect(fromStored({ hours, rejections, fetches }).coverage.versionsDroppedUntil).toBe(3_010)
+    expect(upgradeStoredActivity({ hours, rejections, fetches }).coverage.versionsDroppedUntil).toBe(3_010)
   })
 
-  test.each<[string, (at: number) => Rejection]>([
+  test.each<[string, (at: number) => RejectedRequestSummary]>([
     ['one project', (at) => rejectionOf(`9.0.${at}`, at, 'ci', 'acme/noisy')],
     ['a scanner with many addresses', (at) => rejectionOf('9.0.0', at, addressOf(at))],
     ['rejected tokens of many projects', (at) => rejectionOf('9.0.0', at, addressOf(1), `stranger/${at}`)],
@@ -92,5 +92,5 @@ test('a repeated rejection keeps up to 200 earlier request IDs', () => {
 test('an anonymized activity record contains no caller, project or token', () => {
   const rejection = { ...rejectionOf('1.0.0', 1, 'secret', 'secret'), token: 'subject secret' }
   const record = new ActivityLog().add({ rejections: [rejection], fetches: [rejection], lists: [rejection] }).toRecord()
-  expect(JSON.stringify(withoutCallers(record))).not.toContain('secret')
+  expect(JSON.stringify(anonymizeActivity(record))).not.toContain('secret')
 })

@@ -1,20 +1,27 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { fromStored, type Requests } from '../../../../src/server/operations/activity/activity-record.ts'
-import { type FetchQuery, selectFetches } from '../../../../src/server/operations/activity/fetch-query.ts'
-import { parseNameQuery } from '../../../../src/server/operations/activity/name-query.ts'
+import {
+  type CallerRequestSummary,
+  upgradeStoredActivity,
+} from '../../../../src/server/operations/activity/activity-record.ts'
+import { type FetchHistoryQuery, queryFetchHistory } from '../../../../src/server/operations/activity/fetch-query.ts'
+import { parseItemNameQuery } from '../../../../src/server/operations/activity/name-query.ts'
 
 const AWS = 'registry.opentofu.org/hashicorp/aws 5.0.0'
 const MODULE = 'a.example/Team/Network/azurerm 1.0.0'
 const TOFU = 'get.opentofu.org/opentofu/tofu 1.10.3'
 const REPOSITORY = 'git::https://github.com/acme/net'
 
-function requestOf(item: string, at = 1, caller = 'ci'): Requests {
+function requestOf(item: string, at = 1, caller = 'ci'): CallerRequestSummary {
   return { item, caller, project: '', firstAt: at, lastAt: at, count: 1 }
 }
 
-function select(fetches: Requests[], query: Partial<FetchQuery>, lists: Requests[] = []) {
-  return selectFetches(fromStored({ hours: [], rejections: [], fetches, lists }), { limit: 9, ...query })
+function select(
+  fetches: CallerRequestSummary[],
+  query: Partial<FetchHistoryQuery>,
+  lists: CallerRequestSummary[] = [],
+) {
+  return queryFetchHistory(upgradeStoredActivity({ hours: [], rejections: [], fetches, lists }), { limit: 9, ...query })
 }
 
 const all = [AWS, MODULE, TOFU, REPOSITORY].map((item) => requestOf(item))
@@ -91,7 +98,7 @@ test('parsing any search text gives a name that ends with the parsed path', () =
     '1',
   )
   const endsWithPath = (parts: string[]) => {
-    const { name, path } = parseNameQuery(parts.join(''))
+    const { name, path } = parseItemNameQuery(parts.join(''))
     return name.endsWith(path)
   }
   fc.assert(fc.property(fc.array(fragments), endsWithPath), { seed: 1, numRuns: 1_000 })

@@ -1,23 +1,23 @@
 import { setTimeout } from 'node:timers/promises'
 import { z } from 'zod'
-import { ClientWork } from '../../../../src/server/mirror/client-work.ts'
-import { isFinal, type Job, type JobEvent } from '../../../../src/server/operations/jobs/job.ts'
-import type { JobContext, JobKind } from '../../../../src/server/operations/jobs/job-kind.ts'
-import { Jobs, type JobsParts } from '../../../../src/server/operations/jobs/jobs.ts'
-import { recordingLog, StillClock } from '../../mirror/parts-fixture.ts'
+import { ClientFetchTracker } from '../../../../src/server/mirror/client-work.ts'
+import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../../../../src/server/operations/jobs/job.ts'
+import type { JobContext, JobHandler } from '../../../../src/server/operations/jobs/job-kind.ts'
+import { JobScheduler, type JobSchedulerParts } from '../../../../src/server/operations/jobs/jobs.ts'
+import { createRecordingLog, ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 
-export const Names = z.object({ items: z.array(z.string()) })
-export type Names = z.infer<typeof Names>
+export const TestJobRequest = z.object({ items: z.array(z.string()) })
+export type TestJobRequest = z.infer<typeof TestJobRequest>
 
 /** A job handler that calls `work` for each item name that has no outcome yet. */
-export function namesKind(
+export function createTestJobHandler(
   work: (item: string, job: JobContext) => Promise<void>,
-  options: Partial<Pick<JobKind<Names>, 'kind' | 'check'>> = {},
-): JobKind<Names> {
+  options: Partial<Pick<JobHandler<TestJobRequest>, 'kind' | 'check'>> = {},
+): JobHandler<TestJobRequest> {
   return {
     kind: 'warm',
-    request: Names,
+    request: TestJobRequest,
     ...options,
     async run({ items }, job) {
       job.add(items.map((item) => ({ item })))
@@ -28,34 +28,37 @@ export function namesKind(
 }
 
 /** Marks an item as done, with three bytes. */
-export async function done(item: string, job: JobContext): Promise<void> {
+export async function markItemDone(item: string, job: JobContext): Promise<void> {
   job.settle(item, { outcome: 'done', bytes: 3 })
 }
 
 /** Creates a scheduler on an in-memory state store, and returns it with the parts that tests inspect. */
-export function createJobs(kinds: readonly JobKind<Names>[], parts: Partial<JobsParts> = {}) {
-  const { log, lines } = recordingLog()
-  const clock = new StillClock()
+export function createTestJobScheduler(
+  kinds: readonly JobHandler<TestJobRequest>[],
+  parts: Partial<JobSchedulerParts> = {},
+) {
+  const { log, lines } = createRecordingLog()
+  const clock = new ManualClock()
   const store = parts.store ?? new MemoryStateStore()
-  const clientWork = parts.clientWork ?? new ClientWork()
-  const jobs = new Jobs({ now: clock.now, log, ...parts, store, clientWork })
+  const clientWork = parts.clientWork ?? new ClientFetchTracker()
+  const jobs = new JobScheduler({ now: clock.now, log, ...parts, store, clientWork })
   for (const kind of kinds) jobs.register(kind)
   return { jobs, store, clock, clientWork, log, lines }
 }
 
-export async function ended(jobs: Jobs, id: string): Promise<Job> {
+export async function waitForJobEnd(jobs: JobScheduler, id: string): Promise<ReadonlyJob> {
   for (;;) {
     const job = jobs.get(id)
-    if (isFinal(job.state)) return job
+    if (isFinalJobState(job.state)) return job
     await setTimeout(1)
   }
 }
 
-export async function eventsOf(jobs: Jobs, id: string): Promise<JobEvent[]> {
+export async function collectJobEvents(jobs: JobScheduler, id: string): Promise<ReadonlyJobEvent[]> {
   return await Array.fromAsync(jobs.events(id, AbortSignal.timeout(20_000)))
 }
 
 /** The names are in sorted order. */
-export function names(count: number): string[] {
+export function generateItemNames(count: number): string[] {
   return Array.from({ length: count }, (_, n) => `item ${String(n).padStart(6, '0')}`)
 }

@@ -1,11 +1,19 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { isHere } from '../../../../src/server/operations/jobs/job-items.ts'
+import { isJobItemSuccessful } from '../../../../src/server/operations/jobs/job-items.ts'
 import type { JobContext } from '../../../../src/server/operations/jobs/job-kind.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
-import { failureOf, settle } from '../../mirror/parts-fixture.ts'
+import { captureRejection, flushEventLoop } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
-import { createJobs, done, ended, eventsOf, type Names, names, namesKind } from './jobs-fixture.ts'
+import {
+  collectJobEvents,
+  createTestJobHandler,
+  createTestJobScheduler,
+  generateItemNames,
+  markItemDone,
+  type TestJobRequest,
+  waitForJobEnd,
+} from './jobs-fixture.ts'
 
 /** Work that waits until the job ends, or the gate opens. */
 function gated() {
@@ -17,21 +25,21 @@ function gated() {
     left.promise.catch(() => undefined)
     job.signal.addEventListener('abort', () => left.reject(job.signal.reason))
     await Promise.race([gate.promise, left.promise])
-    await done(item, job)
+    await markItemDone(item, job)
   }
   return { work, begun, open: () => gate.resolve() }
 }
 
 describe('a job', () => {
   it('a job processes its items, and keeps their outcomes after it ends', async () => {
-    const kind = namesKind(async (item, job) => {
+    const kind = createTestJobHandler(async (item, job) => {
       if (item === 'b') job.settle(item, { outcome: 'failed', reason: 'torn', code: 'UPSTREAM_INVALID' })
-      else await done(item, job)
+      else await markItemDone(item, job)
     })
-    const { jobs } = createJobs([kind])
+    const { jobs } = createTestJobScheduler([kind])
     const { id, state } = await jobs.start(kind, { items: ['a', 'b', 'c'] })
     expect(state).toBe('queued')
-    const job = await ended(jobs, id)
+    const job = await waitForJobEnd(jobs, id)
     expect(job).toMatchObject({
       state: 'done',
       progress: { done: 3, total: 3, bytes: 6, totalBytes: 6 },
@@ -43,30 +51,30 @@ describe('a job', () => {
       { item: 'b', outcome: 'failed', reason: 'torn', code: 'UPSTREAM_INVALID', bytes: 0 },
       { item: 'c', outcome: 'done', bytes: 3, totalBytes: 3 },
     ])
-    expect((await jobs.itemsOf(id)).filter(isHere).map(({ item }) => item)).toEqual(['a', 'c'])
+    expect((await jobs.itemsOf(id)).filter(isJobItemSuccessful).map(({ item }) => item)).toEqual(['a', 'c'])
   })
 
   it('handles at most four items in parallel', async () => {
     const { work, begun, open } = gated()
-    const kind = namesKind(work)
-    const { jobs } = createJobs([kind])
-    const { id } = await jobs.start(kind, { items: names(10) })
-    await settle()
-    expect(begun).toEqual(names(4))
+    const kind = createTestJobHandler(work)
+    const { jobs } = createTestJobScheduler([kind])
+    const { id } = await jobs.start(kind, { items: generateItemNames(10) })
+    await flushEventLoop()
+    expect(begun).toEqual(generateItemNames(4))
     open()
-    expect((await ended(jobs, id)).outcomes.done).toBe(10)
+    expect((await waitForJobEnd(jobs, id)).outcomes.done).toBe(10)
   })
 
   it('starts no item while clients wait for origins, and continues afterwards', async () => {
-    const { jobs, clientWork } = createJobs([])
-    const kind = namesKind(done)
+    const { jobs, clientWork } = createTestJobScheduler([])
+    const kind = createTestJobHandler(markItemDone)
     jobs.register(kind)
     clientWork.count(1)
     const { id } = await jobs.start(kind, { items: ['a'] })
-    await settle()
+    await flushEventLoop()
     expect(jobs.get(id).progress.done).toBe(0)
     clientWork.count(-1)
-    expect((await ended(jobs, id)).outcomes.done).toBe(1)
+    expect((await waitForJobEnd(jobs, id)).outcomes.done).toBe(1)
   })
 
   it('a job fails with the error of its handler, but hides the message of an unexpected error', async () => {
@@ -75,40 +83,40 @@ describe('a job', () => {
       [rejection, 'no such thing'],
       [new Error('secret'), 'unexpected error; see the log of the mirror'],
     ] as const) {
-      const kind = namesKind(() => Promise.reject(error))
-      const { jobs } = createJobs([kind])
+      const kind = createTestJobHandler(() => Promise.reject(error))
+      const { jobs } = createTestJobScheduler([kind])
       const { id } = await jobs.start(kind, { items: ['a', 'b'] })
-      expect(await ended(jobs, id)).toMatchObject({ state: 'failed', reason })
+      expect(await waitForJobEnd(jobs, id)).toMatchObject({ state: 'failed', reason })
     }
   })
 
   it('no job is created if its handler rejects the request', async () => {
     const rejection = new MirrorError('REQUEST_INVALID', 'no', { problems: ['no'] })
-    const kind = namesKind(done, { check: () => Promise.reject(rejection) })
-    const { jobs, store } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone, { check: () => Promise.reject(rejection) })
+    const { jobs, store } = createTestJobScheduler([kind])
     await expect(jobs.start(kind, { items: [] })).rejects.toBe(rejection)
     expect(await store.journals()).toEqual([])
   })
 
   it('a job with more than 100,000 items fails with a reason', async () => {
-    const kind = namesKind(done)
-    const { jobs } = createJobs([kind])
-    const { id } = await jobs.start(kind, { items: names(100_001) })
-    expect(await ended(jobs, id)).toMatchObject({ state: 'failed', reason: expect.stringContaining('100000') })
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs } = createTestJobScheduler([kind])
+    const { id } = await jobs.start(kind, { items: generateItemNames(100_001) })
+    expect(await waitForJobEnd(jobs, id)).toMatchObject({ state: 'failed', reason: expect.stringContaining('100000') })
   })
 
   it('a job fails if its journal cannot be written, and runs again after a restart', async () => {
-    const kind = namesKind(done)
+    const kind = createTestJobHandler(markItemDone)
     const store = new FullStore()
-    const first = createJobs([kind], { store })
+    const first = createTestJobScheduler([kind], { store })
     store.full = false
-    const { id } = await first.jobs.start(kind, { items: names(20) })
+    const { id } = await first.jobs.start(kind, { items: generateItemNames(20) })
     store.full = true
-    expect(await ended(first.jobs, id)).toMatchObject({ state: 'failed', reason: 'the disk is full' })
+    expect(await waitForJobEnd(first.jobs, id)).toMatchObject({ state: 'failed', reason: 'the disk is full' })
     store.full = false
-    const second = createJobs([kind], { store })
+    const second = createTestJobScheduler([kind], { store })
     await second.jobs.resumeAll()
-    expect(await ended(second.jobs, id)).toMatchObject({ state: 'done', progress: { done: 20 } })
+    expect(await waitForJobEnd(second.jobs, id)).toMatchObject({ state: 'done', progress: { done: 20 } })
   })
 })
 
@@ -139,14 +147,14 @@ class FullStore extends MemoryStateStore {
 describe('the job queue', () => {
   it('runs two warm jobs and one verify job in parallel, and queues the rest', async () => {
     const { work, begun, open } = gated()
-    const warm = namesKind(work)
-    const verify = namesKind(work, { kind: 'verify' })
-    const { jobs } = createJobs([warm, verify])
+    const warm = createTestJobHandler(work)
+    const verify = createTestJobHandler(work, { kind: 'verify' })
+    const { jobs } = createTestJobScheduler([warm, verify])
     const started = []
     for (const [n, kind] of [warm, warm, warm, verify, verify].entries()) {
       started.push(await jobs.start(kind, { items: [`${kind.kind} ${n}`] }))
     }
-    await settle()
+    await flushEventLoop()
     expect(begun).toEqual(['warm 0', 'warm 1', 'verify 3'])
     expect(jobs.list({ limit: 10 }).items.map(({ state }) => state)).toEqual([
       'queued',
@@ -156,16 +164,16 @@ describe('the job queue', () => {
       'running',
     ])
     open()
-    await Promise.all(started.map(({ id }) => ended(jobs, id)))
+    await Promise.all(started.map(({ id }) => waitForJobEnd(jobs, id)))
     expect(begun.slice(3).sort()).toEqual(['verify 4', 'warm 2'])
   })
 
   it('lists jobs newest first, in pages', async () => {
-    const kind = namesKind(done)
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs } = createTestJobScheduler([kind])
     const ids: string[] = []
     for (let n = 0; n < 5; n++) ids.unshift((await jobs.start(kind, { items: [] })).id)
-    await Promise.all(ids.map((id) => ended(jobs, id)))
+    await Promise.all(ids.map((id) => waitForJobEnd(jobs, id)))
     const first = jobs.list({ limit: 2 })
     const second = jobs.list({ limit: 3, ...(first.next === undefined ? {} : { after: first.next }) })
     expect([...first.items, ...second.items].map(({ id }) => id)).toEqual(ids)
@@ -174,17 +182,17 @@ describe('the job queue', () => {
 
   it('rejects a new job while 100 jobs are queued', async () => {
     const { work } = gated()
-    const kind = namesKind(work)
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(work)
+    const { jobs } = createTestJobScheduler([kind])
     for (let n = 0; n < 102; n++) await jobs.start(kind, { items: ['a'] })
-    expect(await failureOf(jobs.start(kind, { items: ['a'] }))).toMatchObject({ code: 'TOO_MANY_JOBS' })
+    expect(await captureRejection(jobs.start(kind, { items: ['a'] }))).toMatchObject({ code: 'TOO_MANY_JOBS' })
     await jobs.close()
   })
 
   it('enforces the limit of 100 queued jobs for concurrent requests too', async () => {
     const { work } = gated()
-    const kind = namesKind(work)
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(work)
+    const { jobs } = createTestJobScheduler([kind])
     const results = await Promise.allSettled(Array.from({ length: 300 }, () => jobs.start(kind, { items: ['a'] })))
     expect(results.filter(({ status }) => status === 'fulfilled').length).toBeLessThanOrEqual(102)
     expect(results.filter(({ status }) => status === 'fulfilled').length).toBeGreaterThanOrEqual(100)
@@ -192,15 +200,15 @@ describe('the job queue', () => {
   })
 
   it('lists jobs newest first, even if the clock was set back across a restart', async () => {
-    const kind = namesKind(done)
-    const { jobs, store, clock } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs, store, clock } = createTestJobScheduler([kind])
     const { id: first } = await jobs.start(kind, { items: ['a'] })
-    await ended(jobs, first)
+    await waitForJobEnd(jobs, first)
     await jobs.close()
-    const { jobs: after } = createJobs([kind], { store, now: () => clock.now() - 86_400_000 })
+    const { jobs: after } = createTestJobScheduler([kind], { store, now: () => clock.now() - 86_400_000 })
     await after.resumeAll()
     const { id: second } = await after.start(kind, { items: ['a'] })
-    await ended(after, second)
+    await waitForJobEnd(after, second)
     expect(after.list({ limit: 10 }).items.map(({ id }) => id)).toEqual([second, first])
   })
 })
@@ -208,16 +216,18 @@ describe('the job queue', () => {
 describe('job cancellation', () => {
   it('canceling a job stops its work, starts no new items, and keeps the outcomes so far', async () => {
     const { work, begun, open } = gated()
-    const kind = namesKind(async (item, job) => (item === 'first' ? done(item, job) : work(item, job)))
-    const { jobs, store } = createJobs([kind])
-    const { id } = await jobs.start(kind, { items: ['first', ...names(10)] })
-    await settle()
+    const kind = createTestJobHandler(async (item, job) =>
+      item === 'first' ? markItemDone(item, job) : work(item, job),
+    )
+    const { jobs, store } = createTestJobScheduler([kind])
+    const { id } = await jobs.start(kind, { items: ['first', ...generateItemNames(10)] })
+    await flushEventLoop()
     const job = await jobs.cancel(id)
     expect(job).toMatchObject({ state: 'cancelled', progress: { done: 1, total: 11 } })
     open()
-    await settle()
+    await flushEventLoop()
     expect(begun).toHaveLength(4)
-    const again = createJobs([kind], { store })
+    const again = createTestJobScheduler([kind], { store })
     await again.jobs.resumeAll()
     expect(again.jobs.get(id)).toEqual(job)
     expect((await again.jobs.items(id, { limit: 2 })).items.map(({ outcome }) => outcome)).toEqual(['done', null])
@@ -225,27 +235,27 @@ describe('job cancellation', () => {
 
   it('a job that is canceled while queued never runs', async () => {
     const { work, begun, open } = gated()
-    const kind = namesKind(work, { kind: 'verify' })
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(work, { kind: 'verify' })
+    const { jobs } = createTestJobScheduler([kind])
     const first = await jobs.start(kind, { items: ['a'] })
     const second = await jobs.start(kind, { items: ['b'] })
     expect(await jobs.cancel(second.id)).toMatchObject({ state: 'cancelled' })
     open()
-    await ended(jobs, first.id)
+    await waitForJobEnd(jobs, first.id)
     expect(begun).toEqual(['a'])
     expect(jobs.get(second.id).state).toBe('cancelled')
   })
 
   it('a job stays canceled if the process ends before its work has stopped', async () => {
     const gate = Promise.withResolvers<void>()
-    const kind = namesKind(() => gate.promise)
-    const { jobs, store } = createJobs([kind])
+    const kind = createTestJobHandler(() => gate.promise)
+    const { jobs, store } = createTestJobScheduler([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
-    await settle()
+    await flushEventLoop()
     const cancelling = jobs.cancel(id)
-    await settle()
+    await flushEventLoop()
     // As if the process had ended here.
-    const again = createJobs([kind], { store })
+    const again = createTestJobScheduler([kind], { store })
     await again.jobs.resumeAll()
     expect(again.jobs.get(id).state).toBe('cancelled')
     gate.resolve()
@@ -253,8 +263,8 @@ describe('job cancellation', () => {
   })
 
   it('a job is canceled after a restart if its journal has the cancellation but no final state', async () => {
-    const kind = namesKind(done)
-    const { jobs, store } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs, store } = createTestJobScheduler([kind])
     await using journal = await store.journal('jobs-left')
     const outcomes = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0 }
     const progress = { done: 0, total: 0, bytes: 0, totalBytes: null }
@@ -266,20 +276,20 @@ describe('job cancellation', () => {
   })
 
   it('canceling a job during shutdown fails with SHUTTING_DOWN', async () => {
-    const kind = namesKind(gated().work)
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(gated().work)
+    const { jobs } = createTestJobScheduler([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
     await jobs.close()
-    expect(await failureOf(jobs.cancel(id))).toMatchObject({ code: 'SHUTTING_DOWN' })
+    expect(await captureRejection(jobs.cancel(id))).toMatchObject({ code: 'SHUTTING_DOWN' })
   })
 
   it('canceling leaves an ended job unchanged, and fails for an unknown job', async () => {
-    const kind = namesKind(done)
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs } = createTestJobScheduler([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
-    await ended(jobs, id)
+    await waitForJobEnd(jobs, id)
     expect(await jobs.cancel(id)).toMatchObject({ state: 'done' })
-    expect(await failureOf(jobs.cancel('nothing'))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
+    expect(await captureRejection(jobs.cancel('nothing'))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
   })
 })
 
@@ -287,38 +297,40 @@ describe('jobs after a restart', () => {
   it('a resumed job processes only its pending items, and keeps its original start time', async () => {
     const { work } = gated()
     const store = new MemoryStateStore()
-    const before = namesKind(async (item, job) => (item < 'item 000003' ? done(item, job) : work(item, job)))
-    const first = createJobs([before], { store })
-    const { id } = await first.jobs.start(before, { items: names(8) })
-    await settle()
+    const before = createTestJobHandler(async (item, job) =>
+      item < 'item 000003' ? markItemDone(item, job) : work(item, job),
+    )
+    const first = createTestJobScheduler([before], { store })
+    const { id } = await first.jobs.start(before, { items: generateItemNames(8) })
+    await flushEventLoop()
     await first.jobs.close()
     const { startedAt } = first.jobs.get(id)
     expect(startedAt).toBeDefined()
 
     const again: string[] = []
-    const after = namesKind(async (item, job) => {
+    const after = createTestJobHandler(async (item, job) => {
       again.push(item)
-      await done(item, job)
+      await markItemDone(item, job)
     })
-    const second = createJobs([after], { store })
+    const second = createTestJobScheduler([after], { store })
     second.clock.advance(60_000)
     await second.jobs.resumeAll()
-    expect(await ended(second.jobs, id)).toMatchObject({
+    expect(await waitForJobEnd(second.jobs, id)).toMatchObject({
       state: 'done',
       startedAt,
       progress: { done: 8, total: 8 },
     })
-    expect(again).toEqual(names(8).slice(3))
+    expect(again).toEqual(generateItemNames(8).slice(3))
   })
 
   it('a damaged journal loses only its own job, and is logged', async () => {
-    const kind = namesKind(done)
-    const { jobs, store } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs, store } = createTestJobScheduler([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
-    await ended(jobs, id)
+    await waitForJobEnd(jobs, id)
     await using journal = await store.journal('jobs-broken')
     await journal.append({ format: 1, job: { id: 'broken' } })
-    const second = createJobs([kind], { store })
+    const second = createTestJobScheduler([kind], { store })
     await second.jobs.resumeAll()
     expect(second.jobs.list({ limit: 10 }).items.map((job) => job.id)).toEqual([id])
     expect(second.lines).toContainEqual(expect.objectContaining({ job: 'broken', level: 'error' }))
@@ -327,54 +339,54 @@ describe('jobs after a restart', () => {
   it('a damaged journal entry affects only its item, which is processed again', async () => {
     const store = new MemoryStateStore()
     const { work } = gated()
-    const before = namesKind(async (item, job) => (item === 'a' ? done(item, job) : work(item, job)))
-    const first = createJobs([before], { store })
+    const before = createTestJobHandler(async (item, job) => (item === 'a' ? markItemDone(item, job) : work(item, job)))
+    const first = createTestJobScheduler([before], { store })
     const { id } = await first.jobs.start(before, { items: ['a', 'b'] })
-    await settle()
+    await flushEventLoop()
     await first.jobs.close()
     await using journal = await store.journal(`jobs-${id}`)
     const entries = await Array.fromAsync(journal.read())
     await journal.replace(entries.map((entry) => (JSON.stringify(entry).includes('"item":"a"') ? { item: 7 } : entry)))
-    const kind = namesKind(done)
-    const second = createJobs([kind], { store })
+    const kind = createTestJobHandler(markItemDone)
+    const second = createTestJobScheduler([kind], { store })
     await second.jobs.resumeAll()
-    expect(await ended(second.jobs, id)).toMatchObject({ progress: { done: 2 } })
+    expect(await waitForJobEnd(second.jobs, id)).toMatchObject({ progress: { done: 2 } })
   })
 
   it('a job fails if its stored request does not match the schema of its handler', async () => {
     const store = new MemoryStateStore()
     const { work } = gated()
-    const before = namesKind(work)
-    const first = createJobs([before], { store })
-    const { id } = await first.jobs.start(before, { items: 'none' } as unknown as Names)
-    expect(await ended(first.jobs, id)).toMatchObject({ state: 'failed' })
+    const before = createTestJobHandler(work)
+    const first = createTestJobScheduler([before], { store })
+    const { id } = await first.jobs.start(before, { items: 'none' } as unknown as TestJobRequest)
+    expect(await waitForJobEnd(first.jobs, id)).toMatchObject({ state: 'failed' })
   })
 })
 
 describe('job retention', () => {
   it('deletes ended jobs after 30 days', async () => {
-    const kind = namesKind(done)
-    const { jobs, store, clock } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs, store, clock } = createTestJobScheduler([kind])
     const old = await jobs.start(kind, { items: ['a'] })
-    await ended(jobs, old.id)
+    await waitForJobEnd(jobs, old.id)
     clock.advance(31 * 24 * 3_600_000)
     const recent = await jobs.start(kind, { items: ['a'] })
-    await ended(jobs, recent.id)
-    await settle()
+    await waitForJobEnd(jobs, recent.id)
+    await flushEventLoop()
     expect(jobs.list({ limit: 10 }).items.map(({ id }) => id)).toEqual([recent.id])
     expect(await store.journals()).toEqual([`jobs-${recent.id}`])
   })
 
   it('keeps only the newest 200 ended jobs', async () => {
-    const kind = namesKind(done)
-    const { jobs, store } = createJobs([kind])
+    const kind = createTestJobHandler(markItemDone)
+    const { jobs, store } = createTestJobScheduler([kind])
     const ids: string[] = []
     for (let n = 0; n < 203; n++) {
       const { id } = await jobs.start(kind, { items: [] })
       ids.push(id)
-      await ended(jobs, id)
+      await waitForJobEnd(jobs, id)
     }
-    await settle()
+    await flushEventLoop()
     expect(jobs.list({ limit: 500 }).items.map(({ id }) => id)).toEqual(ids.slice(3).reverse())
     expect(await store.journals()).toHaveLength(200)
   })
@@ -383,15 +395,15 @@ describe('job retention', () => {
 describe('job events', () => {
   it('the event stream starts with the job, reports its items, and ends with its final state', async () => {
     const { work, open } = gated()
-    const kind = namesKind(async (item, job) => {
+    const kind = createTestJobHandler(async (item, job) => {
       job.progress(item, 1, 3)
       await work(item, job)
     })
-    const { jobs } = createJobs([kind])
+    const { jobs } = createTestJobScheduler([kind])
     const { id } = await jobs.start(kind, { items: ['a', 'b'] })
-    await settle()
-    const seen = eventsOf(jobs, id)
-    await settle()
+    await flushEventLoop()
+    const seen = collectJobEvents(jobs, id)
+    await flushEventLoop()
     open()
     const events = await seen
     expect(events[0]).toMatchObject({ event: 'job', data: { state: 'running', progress: { bytes: 2, totalBytes: 6 } } })
@@ -404,35 +416,35 @@ describe('job events', () => {
   })
 
   it('the event stream reports each item while the job is still running', async () => {
-    const gates = names(3).map(() => Promise.withResolvers<void>())
-    const kind = namesKind(async (item, job) => {
-      await gates[names(3).indexOf(item)]?.promise
-      await done(item, job)
+    const gates = generateItemNames(3).map(() => Promise.withResolvers<void>())
+    const kind = createTestJobHandler(async (item, job) => {
+      await gates[generateItemNames(3).indexOf(item)]?.promise
+      await markItemDone(item, job)
     })
-    const { jobs } = createJobs([kind])
-    const { id } = await jobs.start(kind, { items: names(3) })
+    const { jobs } = createTestJobScheduler([kind])
+    const { id } = await jobs.start(kind, { items: generateItemNames(3) })
     const seen: string[] = []
     for await (const { event, data } of jobs.events(id, AbortSignal.timeout(20_000))) {
       if (event === 'item') seen.push(data.item)
       // Each item finishes only after the previous item's event has arrived.
       gates[seen.length]?.resolve()
     }
-    expect(seen).toEqual(names(3))
+    expect(seen).toEqual(generateItemNames(3))
     expect(jobs.get(id).state).toBe('done')
   })
 
   it('a slow reader gets each item once, in its current state, and the latest state of the job', async () => {
     const { work, open } = gated()
-    const kind = namesKind(async (item, job) => {
+    const kind = createTestJobHandler(async (item, job) => {
       for (let bytes = 0; bytes < 1_000; bytes++) job.progress(item, bytes, 1_000)
       await work(item, job)
     })
-    const { jobs } = createJobs([kind])
-    const { id } = await jobs.start(kind, { items: names(500) })
+    const { jobs } = createTestJobScheduler([kind])
+    const { id } = await jobs.start(kind, { items: generateItemNames(500) })
     const events = jobs.events(id, AbortSignal.timeout(20_000))[Symbol.asyncIterator]()
     expect((await events.next()).value).toMatchObject({ event: 'job' })
     open()
-    while (jobs.get(id).state !== 'done') await settle()
+    while (jobs.get(id).state !== 'done') await flushEventLoop()
     const rest = await Array.fromAsync({ [Symbol.asyncIterator]: () => events })
     expect(rest.length).toBe(501)
     expect(rest.at(-1)).toMatchObject({ event: 'job', data: { state: 'done', progress: { done: 500 } } })
@@ -440,14 +452,14 @@ describe('job events', () => {
 
   it('the event stream ends when the reader aborts or the process stops', async () => {
     const { work } = gated()
-    const kind = namesKind(work)
-    const { jobs } = createJobs([kind])
+    const kind = createTestJobHandler(work)
+    const { jobs } = createTestJobScheduler([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
     const cancellation = new AbortController()
-    await settle()
+    await flushEventLoop()
     const left = Array.fromAsync(jobs.events(id, cancellation.signal))
     const stopped = Array.fromAsync(jobs.events(id, new AbortController().signal))
-    await settle()
+    await flushEventLoop()
     cancellation.abort()
     expect((await left).at(-1)).toMatchObject({ data: { state: 'running' } })
     await jobs.close()
@@ -455,7 +467,7 @@ describe('job events', () => {
   })
 
   it('requesting the events of an unknown job throws immediately', async () => {
-    const { jobs } = createJobs([])
+    const { jobs } = createTestJobScheduler([])
     expect(() => jobs.events('nothing', new AbortController().signal)).toThrow('there is no job')
   })
 })

@@ -3,33 +3,40 @@ import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
-import { askAdmin, readToken, targetOf } from '../../../fixtures/admin-client.ts'
-import { GitStage, itemOf, operate } from '../../../fixtures/git-stage.ts'
-import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { HOST } from '../../../fixtures/mirror-workspace.ts'
-import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
-import { runOnTerminal, terminalAvailable } from '../../../operator/pseudo-terminal.ts'
-import { NET, publishNet } from '../../fleet/fleet-fixture.ts'
+import { getAdminEndpoint, readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { type InProcessTestMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../../../operator/pseudo-terminal.ts'
+import { NET_MODULE, publishNetModule } from '../../fleet/fleet-fixture.ts'
 
 const DAY_MS = 86_400_000
-const [ALPHA, ALPHABET] = [`${HOST}/acme/alpha 1.0.0 linux_amd64`, `${HOST}/acme/alphabet 1.0.0 linux_amd64`]
-const [MODULE, REPOSITORY, LONGER] = [`${HOST}/${NET} 1.0.0`, itemOf('net'), itemOf('network')]
+const [ALPHA, ALPHABET] = [
+  `${REGISTRY_HOST}/acme/alpha 1.0.0 linux_amd64`,
+  `${REGISTRY_HOST}/acme/alphabet 1.0.0 linux_amd64`,
+]
+const [MODULE, REPOSITORY, LONGER] = [
+  `${REGISTRY_HOST}/${NET_MODULE} 1.0.0`,
+  getGitItemName('net'),
+  getGitItemName('network'),
+]
 const ALL = [REPOSITORY, LONGER, ALPHA, ALPHABET, MODULE]
 
-let stage: GitStage
+let stage: GitTestbed
 let tar: string
 let days = 0
 
 async function run(mirror: TestMirror, ...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await operate(mirror, ...args)
+  const { code, stdout, stderr } = await runAdminCommand(mirror, ...args)
   expect(code, stdout + stderr).toBe(0)
   return stdout
 }
 
-async function startSealed(config = {}, options = {}): Promise<LocalMirror> {
+async function startSealed(config = {}, options = {}): Promise<InProcessTestMirror> {
   const now = () => Date.now() + days * DAY_MS
   const mirror = await startMirror({
-    ...stage.options({ mode: 'sealed', defaultOrigin: HOST, ...config }),
+    ...stage.options({ mode: 'sealed', defaultOrigin: REGISTRY_HOST, ...config }),
     now,
     ...options,
   })
@@ -37,19 +44,19 @@ async function startSealed(config = {}, options = {}): Promise<LocalMirror> {
   return mirror
 }
 
-const purge = (mirror: TestMirror, body: object) => askAdmin(mirror, '/purge', { method: 'POST', body })
+const purge = (mirror: TestMirror, body: object) => requestAdmin(mirror, '/purge', { method: 'POST', body })
 const planned = async (mirror: TestMirror, body: object) =>
   (await purge(mirror, { ...body, dryRun: true })).json.removed
 
 async function cached(mirror: TestMirror): Promise<string[]> {
-  const pages = await Promise.all(['/repositories', '/packages', '/modules'].map((path) => askAdmin(mirror, path)))
+  const pages = await Promise.all(['/repositories', '/packages', '/modules'].map((path) => requestAdmin(mirror, path)))
   return pages.flatMap(({ json }) => json.items.map(({ item }: { item: string }) => item))
 }
 
 /** A POST request whose body the caller sends. */
 async function openPost(mirror: TestMirror, path: string, type: string) {
-  const { send, ...target } = targetOf(mirror)
-  const headers = { authorization: `Bearer ${await readToken(mirror)}`, 'content-type': type }
+  const { send, ...target } = getAdminEndpoint(mirror)
+  const headers = { authorization: `Bearer ${await readAdminToken(mirror)}`, 'content-type': type }
   return send({ ...target, method: 'POST', path: `/admin/api/v1${path}`, headers, agent: false }).on(
     'error',
     () => undefined,
@@ -71,7 +78,7 @@ async function startPausedCleanup() {
   const mirror = await startSealed({}, { wrapBlobs })
   const request = (await openPost(mirror, '/purge', 'application/json')).end('{ "prefix": "acme/" }')
   await reached.promise
-  const audited = async () => (await askAdmin(mirror, '/audit?action=purge')).json.items
+  const audited = async () => (await requestAdmin(mirror, '/audit?action=purge')).json.items
   return {
     mirror,
     request,
@@ -84,16 +91,16 @@ async function startPausedCleanup() {
   }
 }
 
-describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
+describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () => {
   beforeAll(async () => {
-    stage = await GitStage.open()
+    stage = await GitTestbed.open()
     for (const name of ['net', 'network']) await stage.publish(name)
     for (const provider of ['acme/alpha', 'acme/alphabet'])
       await stage.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'] })
-    publishNet(stage.origin, '1.0.0')
-    await using online = await stage.start({ defaultOrigin: HOST })
+    publishNetModule(stage.origin, '1.0.0')
+    await using online = await stage.start({ defaultOrigin: REGISTRY_HOST })
     tar = stage.newPath()
-    await run(online, 'warm', 'acme/alpha', 'acme/alphabet', NET, REPOSITORY, LONGER)
+    await run(online, 'warm', 'acme/alpha', 'acme/alphabet', NET_MODULE, REPOSITORY, LONGER)
     await run(online, 'export', tar)
   })
   afterAll(() => stage[Symbol.asyncDispose]())
@@ -104,7 +111,7 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
     const plan = JSON.parse(await run(mirror, 'purge', '--unpinned', '--dry-run', '--json'))
     expect(plan).toMatchObject({ removed: [LONGER, ALPHABET, MODULE], pinned: [REPOSITORY, ALPHA] })
     expect(await run(mirror, 'purge', 'acme/alphabet', '--dry-run', '--yes')).toContain('would remove 1 item')
-    expect((await operate(mirror, 'purge', '--unpinned')).stderr).toContain('add --yes')
+    expect((await runAdminCommand(mirror, 'purge', '--unpinned')).stderr).toContain('add --yes')
     expect(await cached(mirror)).toEqual(ALL)
     const result = JSON.parse(await run(mirror, 'purge', '--unpinned', '--yes', '--json'))
     expect(result).toMatchObject({ removed: plan.removed, bytes: plan.bytes })
@@ -119,7 +126,8 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
     expect(await run(mirror, 'audit', '--action', 'purge', '--target', 'acme/alphabet 1.0.0')).toContain('3 items')
     await run(mirror, 'import', tar)
     expect(await cached(mirror)).toEqual(ALL)
-    const importsOf = async (item: string) => (await askAdmin(mirror, `/audit?action=import&target=${item}`)).json.items
+    const importsOf = async (item: string) =>
+      (await requestAdmin(mirror, `/audit?action=import&target=${item}`)).json.items
     expect(await importsOf('acme/alphabet@1.0.0')).toHaveLength(2)
     expect(await importsOf('acme/alpha@1.0.0')).toHaveLength(1)
   })
@@ -134,7 +142,9 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
       .poll(async () => (await purge(mirror, { prefix: 'acme/', dryRun: true })).json.error)
       .toContain('an import is running')
     paused.resume()
-    await expect.poll(paused.audited).toMatchObject([{ result: 'failed', versions: [`${HOST}/acme/alpha 1.0.0`] }])
+    await expect
+      .poll(paused.audited)
+      .toMatchObject([{ result: 'failed', versions: [`${REGISTRY_HOST}/acme/alpha 1.0.0`] }])
     await once(upload.end(bytes.subarray(100)), 'response')
     upload.destroy()
     expect(await planned(mirror, { prefix: 'acme/' })).toEqual([ALPHA, ALPHABET, MODULE])
@@ -145,7 +155,9 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
     paused.request.destroy()
     await expect.poll(() => paused.mirror.logText).toContain('/purge')
     paused.resume()
-    await expect.poll(paused.audited).toMatchObject([{ result: 'done', versions: [`${HOST}/acme/alpha 1.0.0`] }])
+    await expect
+      .poll(paused.audited)
+      .toMatchObject([{ result: 'done', versions: [`${REGISTRY_HOST}/acme/alpha 1.0.0`] }])
     expect(await cached(paused.mirror)).toEqual(ALL.filter((item) => item !== ALPHA))
   })
 
@@ -155,7 +167,7 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
       expect((await purge(mirror, body)).status, JSON.stringify(body)).toBe(400)
     await run(mirror, 'pin', 'set', 'typo', 'acme/alhpa')
     expect((await purge(mirror, {})).json.error).toContain('would remove everything')
-    expect((await operate(mirror, 'purge', '--unused-for', '1ms', '', '--yes')).code).toBe(2)
+    expect((await runAdminCommand(mirror, 'purge', '--unused-for', '1ms', '', '--yes')).code).toBe(2)
     await writeFile(join(mirror.dataDir, 'state/records/pins/typo.json'), '{}')
     await mirror.restart()
     expect((await purge(mirror, { prefix: 'acme/' })).json.error).toContain('typo cannot be read')
@@ -166,7 +178,7 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
 
   test('never treats a complete address as a prefix of another, even after that item is gone', async () => {
     await using mirror = await startSealed()
-    for (const prefix of [`${HOST}/acme/alpha`, `${REPOSITORY}.git`]) {
+    for (const prefix of [`${REGISTRY_HOST}/acme/alpha`, `${REPOSITORY}.git`]) {
       expect((await purge(mirror, { prefix })).json.removed).toHaveLength(1)
       expect((await purge(mirror, { prefix: prefix.replace(/\.git$/, '') })).status).toBe(404)
     }
@@ -195,10 +207,10 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
     await run(mirror, 'import', tar)
     expect(await unused()).toEqual([])
     expect(await unused()).toEqual([])
-    expect((await askAdmin(mirror, '/modules')).json.items).toMatchObject([{ lastUsedAt: null }])
+    expect((await requestAdmin(mirror, '/modules')).json.items).toMatchObject([{ lastUsedAt: null }])
   })
 
-  test.runIf(terminalAvailable())(
+  test.runIf(isPseudoTerminalAvailable())(
     'removes only the items shown in the prompt, and skips items pinned since then',
     async () => {
       days = 0
@@ -212,13 +224,13 @@ describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
         '--ca-file',
         join(mirror.dataDir, 'trust/ca.pem'),
       ]
-      const env = { TERRAMIRROR_ADMIN_TOKEN: await readToken(mirror) }
+      const env = { TERRAMIRROR_ADMIN_TOKEN: await readAdminToken(mirror) }
       const question = /acme\/alphabet.*Remove 4 items, [\d.]+ k?B\?/s
-      await using declined = runOnTerminal(args, env)
+      await using declined = runInPseudoTerminal(args, env)
       await declined.waitFor(question)
       declined.type('\r')
       expect([await declined.exitCode, await cached(mirror)]).toEqual([1, ALL])
-      await using confirmed = runOnTerminal(args, env)
+      await using confirmed = runInPseudoTerminal(args, env)
       await confirmed.waitFor(question)
       await run(mirror, 'pin', 'set', 'early', 'acme/alphabet', REPOSITORY)
       confirmed.type('y\r')

@@ -1,52 +1,52 @@
 import { beforeAll, describe, expect, it } from 'vitest'
-import type { Explanation } from '../../../../src/admin-api/explain.ts'
-import { Explain } from '../../../../src/server/operations/maintenance/explain.ts'
+import type { ExplainResult } from '../../../../src/admin-api/explain.ts'
+import { ItemExplainer } from '../../../../src/server/operations/maintenance/explain.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import {
-  everything,
-  failureOf,
-  freshness,
-  newCall,
-  type PartsOptions,
-  v1,
-  widget,
-  widgetV1,
+  captureRejection,
+  createTestContext,
+  type ProviderTestOptions,
+  testFreshness,
+  unrestrictedView,
+  VERSION_1_0_0,
+  widgetProviderAddress,
+  widgetV1ReleaseId,
 } from '../../mirror/parts-fixture.ts'
-import { moduleId } from '../../mirror/scripted-module-upstream.ts'
-import { KEY_MADE_AT, outage } from '../../mirror/scripted-upstream.ts'
-import { createMaintenance, defaultHost } from './maintenance-fixture.ts'
+import { createAcmeModuleId } from '../../mirror/scripted-module-upstream.ts'
+import { originUnreachableError, SIGNING_KEY_CREATED_AT } from '../../mirror/scripted-upstream.ts'
+import { createMaintenanceFixture, TEST_DEFAULT_HOST } from './maintenance-fixture.ts'
 
 const linux = parsePlatform('linux_amd64')
-const id = { address: widget, version: v1, platform: linux }
+const id = { address: widgetProviderAddress, version: VERSION_1_0_0, platform: linux }
 
-let key: OriginKey
+let key: OriginSigningKey
 beforeAll(async () => {
-  key = await createOriginKey({ createdAt: KEY_MADE_AT })
+  key = await createOriginSigningKey({ createdAt: SIGNING_KEY_CREATED_AT })
 })
 
-async function createExplainer(options: PartsOptions = {}, { isSealed = false } = {}) {
-  const maintenance = await createMaintenance(options, { isSealed })
-  const explain = new Explain({
+async function createExplainer(options: ProviderTestOptions = {}, { isSealed = false } = {}) {
+  const maintenance = await createMaintenanceFixture(options, { isSealed })
+  const explain = new ItemExplainer({
     ...maintenance,
-    defaultHost,
+    defaultHost: TEST_DEFAULT_HOST,
     now: maintenance.clock.now,
-    freshForMs: () => freshness.freshForMs,
+    freshForMs: () => testFreshness.freshForMs,
   })
   return {
     ...maintenance,
     explain,
-    explainWidget: (version?: string) => explain.explain(everything, 'acme/widget', version),
+    explainWidget: (version?: string) => explain.explain(unrestrictedView, 'acme/widget', version),
   }
 }
 
 /** As `about verdict [CODE]`. */
-function summarizeFindings({ findings }: Explanation): string[] {
+function summarizeFindings({ findings }: ExplainResult): string[] {
   return findings.map(({ about, verdict, code }) => [about, verdict, code].filter(Boolean).join(' '))
 }
 
 async function download({ archives }: Pick<Awaited<ReturnType<typeof createExplainer>>, 'archives'>): Promise<string> {
-  const { value } = await archives.open(id, newCall())
+  const { value } = await archives.open(id, createTestContext())
   await using blob = value
   return blob.digest
 }
@@ -74,17 +74,17 @@ describe('explaining a provider', () => {
   it('reports a fresh version list, then a stale one, then an unreachable origin', async () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0')
-    await parts.providerLists.list(widget, newCall())
+    await parts.providerLists.list(widgetProviderAddress, createTestContext())
     expect(await parts.explainWidget()).toMatchObject({
       summary: expect.stringMatching(/is listed; no version is cached/),
     })
     expect(summarizeFindings(await parts.explainWidget())).toEqual(['policy ok', 'list ok', 'archive missing'])
-    parts.clock.advance(freshness.freshForMs)
+    parts.clock.advance(testFreshness.freshForMs)
     const old = await parts.explainWidget()
     expect(summarizeFindings(old)).toContain('list stale')
     expect(old.findings[1]).toMatchObject({ text: expect.stringContaining('The list is from 5 minutes ago') })
-    parts.upstream.beforeVersions = () => Promise.reject(outage())
-    await parts.providerLists.list(widget, newCall())
+    parts.upstream.beforeVersions = () => Promise.reject(originUnreachableError())
+    await parts.providerLists.list(widgetProviderAddress, createTestContext())
     expect(await parts.explainWidget()).toMatchObject({
       summary: expect.stringContaining('its origin cannot be reached (UPSTREAM_UNREACHABLE)'),
     })
@@ -92,7 +92,7 @@ describe('explaining a provider', () => {
 
   it('reports that a provider does not exist at its origin', async () => {
     const parts = await createExplainer()
-    await failureOf(parts.providerLists.list(widget, newCall()))
+    await captureRejection(parts.providerLists.list(widgetProviderAddress, createTestContext()))
     expect(summarizeFindings(await parts.explainWidget())).toContain('list missing PROVIDER_NOT_FOUND')
     expect((await parts.explainWidget()).summary).toMatch(/does not exist at its origin/)
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(/is not available: its origin does not list it/)
@@ -128,7 +128,7 @@ describe('explaining a provider version', () => {
   it('reports why a version was rejected, even though it has no record', async () => {
     const parts = await createExplainer({ signatures: 'required' })
     await parts.upstream.publish('1.0.0')
-    await failureOf(download(parts))
+    await captureRejection(download(parts))
     const explanation = await parts.explainWidget('1.0.0')
     expect(explanation.summary).toMatch(/is rejected \(SIGNATURE_REQUIRED\)/)
     expect(summarizeFindings(explanation)).toContain('origin refused SIGNATURE_REQUIRED')
@@ -139,7 +139,7 @@ describe('explaining a provider version', () => {
     await parts.upstream.publish('1.0.0')
     const cachedDigest = await download(parts)
     await parts.upstream.publish('1.0.0', { generation: 2 })
-    await parts.releases.refresh(widgetV1, newCall())
+    await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
     const explanation = await parts.explainWidget('1.0.0')
     expect(explanation.summary).toMatch(/is served as it was first installed; its origin now offers different content/)
     const changed = explanation.findings.find(({ verdict }) => verdict === 'changed')
@@ -152,12 +152,12 @@ describe('explaining a provider version', () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0')
     parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('wrong') }]
-    await failureOf(download(parts))
+    await captureRejection(download(parts))
     expect(summarizeFindings(await parts.explainWidget('1.0.0'))).toContain(
       'archive linux_amd64 refused CHECKSUM_MISMATCH',
     )
     parts.upstream.toChunks = (bytes) => [{ kind: 'bytes', bytes }]
-    parts.archives.clearRejections(widgetV1)
+    parts.archives.clearRejections(widgetV1ReleaseId)
     const digest = await download(parts)
     expect(summarizeFindings(await parts.explainWidget('1.0.0'))).toContain('archive linux_amd64 ok')
     await parts.blobs.delete(digest)
@@ -171,13 +171,13 @@ describe('explaining a provider version', () => {
     await parts.upstream.publish('1.0.0')
     await parts.upstream.publish('2.0.0')
     await download(parts)
-    parts.clock.advance(freshness.freshForMs)
-    parts.upstream.beforeVersions = () => Promise.reject(outage())
-    await parts.providerLists.list(widget, newCall())
+    parts.clock.advance(testFreshness.freshForMs)
+    parts.upstream.beforeVersions = () => Promise.reject(originUnreachableError())
+    await parts.providerLists.list(widgetProviderAddress, createTestContext())
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(/is served from the cache.*UPSTREAM_UNREACHABLE/)
     parts.upstream.beforeVersions = () => undefined
     parts.upstream.withdraw('1.0.0')
-    await parts.providerLists.fetch(widget, newCall())
+    await parts.providerLists.fetch(widgetProviderAddress, createTestContext())
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(/although its origin does not list it anymore/)
     expect((await parts.explainWidget('9.0.0')).summary).toMatch(/is not available: its origin does not list it/)
   })
@@ -185,15 +185,15 @@ describe('explaining a provider version', () => {
   it('reports that a version without a cached archive depends on its origin', async () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0')
-    await parts.releases.getPackage({ ...widgetV1, platform: linux }, newCall())
+    await parts.releases.getPackage({ ...widgetV1ReleaseId, platform: linux }, createTestContext())
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(/not cached: its archives are fetched when/)
-    parts.upstream.beforeArchive = () => Promise.reject(outage())
-    await failureOf(download(parts))
+    parts.upstream.beforeArchive = () => Promise.reject(originUnreachableError())
+    await captureRejection(download(parts))
     const duringOutage = /may not be available: it is not cached, and its origin .*\(UPSTREAM_UNREACHABLE\)/
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(duringOutage)
-    parts.clock.advance(freshness.freshForMs)
-    parts.upstream.beforeVersions = () => Promise.reject(outage())
-    await parts.providerLists.list(widget, newCall())
+    parts.clock.advance(testFreshness.freshForMs)
+    parts.upstream.beforeVersions = () => Promise.reject(originUnreachableError())
+    await parts.providerLists.list(widgetProviderAddress, createTestContext())
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(duringOutage)
   })
 
@@ -213,7 +213,7 @@ describe('explaining a provider version', () => {
     const online = await createExplainer()
     await online.upstream.publish('1.0.0')
     const digest = await download(online)
-    await online.providerStore.read(widgetV1)
+    await online.providerStore.read(widgetV1ReleaseId)
     const { explainWidget, blobs } = await createExplainer(online, { isSealed: true })
     await blobs.delete(digest as never)
     const { summary, findings } = await explainWidget('1.0.0')
@@ -227,12 +227,12 @@ describe('explaining a provider version', () => {
     ['acme/widget', 'one', 'INVALID_ADDRESS'],
   ])('rejects the invalid address or version %s %s', async (address, version, code) => {
     const { explain } = await createExplainer()
-    expect(await failureOf(explain.explain(everything, address, version))).toMatchObject({ code })
+    expect(await captureRejection(explain.explain(unrestrictedView, address, version))).toMatchObject({ code })
   })
 })
 
 describe('explaining a module version', () => {
-  const net = moduleId('net')
+  const net = createAcmeModuleId('net')
 
   it('reports the commit of a cached module, and a tag that has moved since', async () => {
     const { explain, module } = await createExplainer()
@@ -240,15 +240,15 @@ describe('explaining a module version', () => {
     const commit = 'abcdef1234'.repeat(4)
     const moved = '1'.repeat(40)
     Object.assign(upstream, { commit, current: commit, location: 'git::https://git.example.test/net.git//sub?ref=v1' })
-    await modules.get(everything, net, newCall())
-    const before = await explain.explain(everything, 'acme/net/aws', '1.0.0')
+    await modules.get(unrestrictedView, net, createTestContext())
+    const before = await explain.explain(unrestrictedView, 'acme/net/aws', '1.0.0')
     expect(summarizeFindings(before)).toEqual(['policy ok', 'list ok', 'release ok', 'archive ok', 'origin ok'])
     expect(before.findings[2]?.text).toContain(commit)
     upstream.current = moved
-    clock.advance(freshness.freshForMs)
-    await modules.get(everything, net, newCall())
+    clock.advance(testFreshness.freshForMs)
+    await modules.get(unrestrictedView, net, createTestContext())
     await modules.idle()
-    const after = await explain.explain(everything, 'acme/net/aws', '1.0.0')
+    const after = await explain.explain(unrestrictedView, 'acme/net/aws', '1.0.0')
     expect(after.summary).toMatch(/its origin now offers different content/)
     expect(after.findings.at(-1)).toMatchObject({
       about: 'origin',
@@ -259,13 +259,13 @@ describe('explaining a module version', () => {
 
   it('reports a module that could not be fetched because its origin is unreachable', async () => {
     const { explain, module } = await createExplainer()
-    module.upstream.beforeOpen = () => Promise.reject(outage())
-    await failureOf(module.modules.get(everything, net, newCall()))
-    const explanation = await explain.explain(everything, 'registry.example.test/acme/net/aws', '1.0.0')
+    module.upstream.beforeOpen = () => Promise.reject(originUnreachableError())
+    await captureRejection(module.modules.get(unrestrictedView, net, createTestContext()))
+    const explanation = await explain.explain(unrestrictedView, 'registry.example.test/acme/net/aws', '1.0.0')
     expect(explanation.summary).toMatch(
       /may not be available: it is not cached, and its origin cannot be reached \(UPSTREAM_UNREACHABLE\)/,
     )
-    expect(await explain.explain(everything, 'acme/net/aws')).toMatchObject({
+    expect(await explain.explain(unrestrictedView, 'acme/net/aws')).toMatchObject({
       version: null,
       summary: expect.stringMatching(/is listed/),
     })

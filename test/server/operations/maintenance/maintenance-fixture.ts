@@ -1,48 +1,56 @@
-import { ItemRemoval } from '../../../../src/server/cache/inventory/item-removal.ts'
+import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
 import type { ReleaseId } from '../../../../src/server/cache/item-name.ts'
-import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
-import { ModuleItems } from '../../../../src/server/mirror/modules/module-items.ts'
-import { PackageItems } from '../../../../src/server/mirror/providers/package-items.ts'
-import type { Kinds } from '../../../../src/server/operations/kinds/kind.ts'
-import { createModuleKind } from '../../../../src/server/operations/kinds/module/module-kind.ts'
-import { createProviderKind } from '../../../../src/server/operations/kinds/provider/provider-kind.ts'
-import { Purge } from '../../../../src/server/operations/maintenance/purge.ts'
-import { Refresh } from '../../../../src/server/operations/maintenance/refresh.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-items.ts'
+import { ProviderItemRecords } from '../../../../src/server/mirror/providers/package-items.ts'
+import type { OperationsByKind } from '../../../../src/server/operations/kinds/kind.ts'
+import { createModuleOperations } from '../../../../src/server/operations/kinds/module/module-kind.ts'
+import { createProviderOperations } from '../../../../src/server/operations/kinds/provider/provider-kind.ts'
+import { CachePurger } from '../../../../src/server/operations/maintenance/purge.ts'
+import { OriginRefresher } from '../../../../src/server/operations/maintenance/refresh.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
-import { createParts, everything, type PartsOptions, type TestParts } from '../../mirror/parts-fixture.ts'
-import { createModuleParts } from '../../mirror/scripted-module-upstream.ts'
+import {
+  createProviderTestParts,
+  type ProviderTestOptions,
+  type ProviderTestParts,
+  unrestrictedView,
+} from '../../mirror/parts-fixture.ts'
+import { createModuleTestParts } from '../../mirror/scripted-module-upstream.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
-export const defaultHost = parseHostname('registry.example.test')
+export const TEST_DEFAULT_HOST = parseHostname('registry.example.test')
 
 /** Builds refresh and purge on top of provider and module use cases that share their stores. */
-export async function createMaintenance(options: PartsOptions = {}, { isSealed = false } = {}) {
-  const parts = createParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
+export async function createMaintenanceFixture(options: ProviderTestOptions = {}, { isSealed = false } = {}) {
+  const parts = createProviderTestParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
   const { records, blobs, inventory, providerStore, holds, shutdown, log, clock } = parts
-  const module = createModuleParts({ records, blobs, inventory, holds, isSealed })
+  const module = createModuleTestParts({ records, blobs, inventory, holds, isSealed })
   const { moduleStore, lists: moduleLists, archives: moduleArchives } = module
-  const itemRecords = [new PackageItems(providerStore), new ModuleItems(moduleStore)]
+  const itemRecords = [new ProviderItemRecords(providerStore), new ModuleItemRecords(moduleStore)]
   await inventory.start(itemRecords, shutdown.signal)
-  const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: clock.now, log })
-  const removal = new ItemRemoval({ itemRecords, holds, pins })
+  const pins = await PinSetStore.open({ records: new MemoryRecordStore(), now: clock.now, log })
+  const removal = new ItemRemover({ itemRecords, holds, pins })
   const sources = { isSealed: () => isSealed, canFetch: () => !isSealed }
   const checked = { checkedAt: () => clock.nowMs - 60_000 }
   const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
-  const kinds: Kinds = {
-    provider: createProviderKind({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
-    module: createModuleKind({
+  const kinds: OperationsByKind = {
+    provider: createProviderOperations({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
+    module: createModuleOperations({
       ...{ ...common, moduleStore, moduleLists, moduleArchives, moduleRecorder: module.recorder },
       calls: { read: async () => null },
       openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
     }),
   }
-  const refresh = new Refresh({ kinds, sources, view: everything, defaultHost })
-  const purge = new Purge({ kinds, removal })
+  const refresh = new OriginRefresher({ kinds, sources, view: unrestrictedView, defaultHost: TEST_DEFAULT_HOST })
+  const purge = new CachePurger({ kinds, removal })
   return { ...parts, module, moduleStore, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }
 
 /** Returns a version's digests by platform: those in its metadata, and those of its stored archives. */
-export async function servedBy({ providerStore, blobs }: Pick<TestParts, 'providerStore' | 'blobs'>, id: ReleaseId) {
+export async function readServedDigests(
+  { providerStore, blobs }: Pick<ProviderTestParts, 'providerStore' | 'blobs'>,
+  id: ReleaseId,
+) {
   const { release, archives } = await providerStore.find(id)
   const advertised = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)
   const archived = await Promise.all(

@@ -9,18 +9,25 @@ import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
-import { CheckedBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
+import { VerifyingBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { PROCESS_ENV } from '../../../fixtures/mirror-fixture.ts'
-import { createParts, newCall, recordingLog, v1, widget, widgetV1 } from '../../mirror/parts-fixture.ts'
-import { ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
+import { MIRROR_PROCESS_ENV } from '../../../fixtures/mirror-fixture.ts'
+import {
+  createProviderTestParts,
+  createRecordingLog,
+  createTestContext,
+  VERSION_1_0_0,
+  widgetProviderAddress,
+  widgetV1ReleaseId,
+} from '../../mirror/parts-fixture.ts'
+import { ScriptedProviderUpstream } from '../../mirror/scripted-upstream.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
-import { createMaintenance, servedBy } from './maintenance-fixture.ts'
+import { createMaintenanceFixture, readServedDigests } from './maintenance-fixture.ts'
 
-const id = { address: widget, version: v1 }
+const id = { address: widgetProviderAddress, version: VERSION_1_0_0 }
 const request = { address: 'acme/widget', version: '1.0.0' }
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
 const bytes = (generation: number) => (platform: string) =>
@@ -56,24 +63,24 @@ function createCrashingStores(records: RecordStore, blobs: BlobStore, changesLef
 
 /** Caches every platform of the first generation. The upstream then offers the second. */
 async function stage(stores: { records: RecordStore; blobs: BlobStore }) {
-  const upstream = new ScriptedUpstream()
-  const parts = createParts({ ...stores, upstream })
+  const upstream = new ScriptedProviderUpstream()
+  const parts = createProviderTestParts({ ...stores, upstream })
   await upstream.publish('1.0.0', { bytes: bytes(1) })
   for (const name of PLATFORMS) {
-    const { value } = await parts.archives.open({ ...id, platform: parsePlatform(name) }, newCall())
+    const { value } = await parts.archives.open({ ...id, platform: parsePlatform(name) }, createTestContext())
     await value[Symbol.asyncDispose]()
   }
-  const old = await servedBy(parts, id)
+  const old = await readServedDigests(parts, id)
   await upstream.publish('1.0.0', { bytes: bytes(2) })
   return { upstream, old, offered: Object.fromEntries(PLATFORMS.map((name) => [name, upstream.digest('1.0.0', name)])) }
 }
 
 /** Asserts that a newly started process sees either the complete old state or the complete new state. */
 async function assertOldOrNew(
-  parts: ReturnType<typeof createParts>,
+  parts: ReturnType<typeof createProviderTestParts>,
   staged: Awaited<ReturnType<typeof stage>>,
 ): Promise<'old' | 'new'> {
-  const state = await servedBy(parts, id)
+  const state = await readServedDigests(parts, id)
   if (isDeepStrictEqual(state, staged.old)) return 'old'
   expect(state.advertised).toEqual(staged.offered)
   for (const [name, digest] of Object.entries(state.archived))
@@ -89,18 +96,18 @@ describe('a crash while a release is replaced', () => {
       const stores = { records: new MemoryRecordStore(), blobs: new MemoryBlobStore() }
       const staged = await stage(stores)
       const crashing = createCrashingStores(stores.records, stores.blobs, step)
-      const process = await createMaintenance({ ...crashing, upstream: staged.upstream })
+      const process = await createMaintenanceFixture({ ...crashing, upstream: staged.upstream })
       const outcome = await Promise.race([
         process.refresh.refresh(request, { accept: true }).then(() => 'ended'),
         // Let writes that have already started finish.
         crashing.died.then(() => delay(5, 'died')),
       ])
-      const next = createParts({ ...stores, upstream: staged.upstream })
+      const next = createProviderTestParts({ ...stores, upstream: staged.upstream })
       const state = await assertOldOrNew(next, staged)
       await next.replacement.resume()
-      expect(await assertOldOrNew(createParts(stores), staged)).toBe(state)
+      expect(await assertOldOrNew(createProviderTestParts(stores), staged)).toBe(state)
       expect(await stores.records.children(['replacements'])).toEqual([])
-      expect((await next.providerStore.records.readRetired(widgetV1)).size).toBe(0)
+      expect((await next.providerStore.records.readRetired(widgetV1ReleaseId)).size).toBe(0)
       // A crash between deleting a record and its blob leaves an orphan blob, which `verify` finds.
       const stale = await stores.blobs.stat(String(staged.old.archived.linux_amd64))
       if (state === 'old') expect(stale).toBeDefined()
@@ -115,7 +122,7 @@ describe('a crash while a release is replaced', () => {
   })
 
   it('SIGKILL on a real disk leaves either the old release or the new one', async () => {
-    const records = ['records', 'providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0']
+    const records = ['records', 'providers', widgetProviderAddress.hostname, 'acme', 'widget', 'versions', '1.0.0']
     // Each run is killed at a later step, which is detected on disk.
     const killPoints: [string, (dataDir: string) => Promise<boolean>][] = [
       ['begun', async (dataDir) => existsSync(join(dataDir, 'records', 'replacements'))],
@@ -130,7 +137,7 @@ describe('a crash while a release is replaced', () => {
       const dataDir = await mkdtemp(join(tmpdir(), 'test-replacement-'))
       try {
         const process = fileURLToPath(new URL('./refresh-process.ts', import.meta.url))
-        using child = fork(process, [dataDir], { env: PROCESS_ENV })
+        using child = fork(process, [dataDir], { env: MIRROR_PROCESS_ENV })
         const exited = once(child, 'exit')
         // The child sends a message when everything is cached and the replacement starts.
         await Promise.race([once(child, 'message'), exited])
@@ -152,17 +159,17 @@ async function textOf(file: string): Promise<string> {
 }
 
 async function assertDirectoryOldOrNew(dataDir: string): Promise<'old' | 'new'> {
-  await using directory = await openDataDirectory({ dataDir, log: recordingLog().log })
-  const blobs = new CheckedBlobStore(directory.blobs, {
+  await using directory = await openDataDirectory({ dataDir, log: createRecordingLog().log })
+  const blobs = new VerifyingBlobStore(directory.blobs, {
     recheckAfterMs: () => 1e9,
     now: Date.now,
     onDamaged: () => undefined,
   })
   const staged = await stage({ records: new MemoryRecordStore(), blobs: new MemoryBlobStore() })
-  const next = createParts({ records: directory.records, blobs })
+  const next = createProviderTestParts({ records: directory.records, blobs })
   const state = await assertOldOrNew(next, staged)
   await next.replacement.resume()
-  expect(await assertOldOrNew(createParts({ records: directory.records, blobs }), staged)).toBe(state)
+  expect(await assertOldOrNew(createProviderTestParts({ records: directory.records, blobs }), staged)).toBe(state)
   expect(await readdir(join(dataDir, 'quarantine'))).toEqual([])
   return state
 }

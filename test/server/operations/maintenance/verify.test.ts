@@ -4,30 +4,37 @@ import { join } from 'node:path'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { ScrubObserver } from '../../../../src/server/cache/observer.ts'
-import { ClientWork } from '../../../../src/server/mirror/client-work.ts'
-import { Jobs } from '../../../../src/server/operations/jobs/jobs.ts'
-import { Restoration } from '../../../../src/server/operations/maintenance/restoration.ts'
-import { Verify, type VerifyRequest } from '../../../../src/server/operations/maintenance/verify.ts'
-import { CheckedBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
+import { ClientFetchTracker } from '../../../../src/server/mirror/client-work.ts'
+import { JobScheduler } from '../../../../src/server/operations/jobs/jobs.ts'
+import { LostFileRestorer } from '../../../../src/server/operations/maintenance/restoration.ts'
+import { VerifyJobHandler, type VerifyJobRequest } from '../../../../src/server/operations/maintenance/verify.ts'
+import { VerifyingBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
 import { type DataDirectory, openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { everything, newCall, recordingLog, v1, widget, widgetV1 } from '../../mirror/parts-fixture.ts'
-import { moduleId } from '../../mirror/scripted-module-upstream.ts'
-import { outage } from '../../mirror/scripted-upstream.ts'
+import {
+  createRecordingLog,
+  createTestContext,
+  unrestrictedView,
+  VERSION_1_0_0,
+  widgetProviderAddress,
+  widgetV1ReleaseId,
+} from '../../mirror/parts-fixture.ts'
+import { createAcmeModuleId } from '../../mirror/scripted-module-upstream.ts'
+import { originUnreachableError } from '../../mirror/scripted-upstream.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
-import { createMaintenance } from './maintenance-fixture.ts'
+import { createMaintenanceFixture } from './maintenance-fixture.ts'
 
 const linux = parsePlatform('linux_amd64')
 const arm = parsePlatform('linux_arm64')
 const WIDGET = 'registry.example.test/acme/widget 1.0.0'
 const NET = 'registry.example.test/acme/net/aws 1.0.0'
-const fullVerification: VerifyRequest = { prefix: '', repair: true }
+const fullVerification: VerifyJobRequest = { prefix: '', repair: true }
 
 let dataDir: string
 let directory: DataDirectory
 beforeEach(async () => {
   dataDir = await mkdtemp(join(tmpdir(), 'test-verify-'))
-  directory = await openDataDirectory({ dataDir, log: recordingLog().log })
+  directory = await openDataDirectory({ dataDir, log: createRecordingLog().log })
 })
 afterEach(async () => {
   await directory[Symbol.asyncDispose]()
@@ -38,19 +45,26 @@ afterEach(async () => {
 async function createFilledCache({ isSealed = false } = {}) {
   const damaged: string[] = []
   const onDamaged = (digest: string): void => void damaged.push(digest)
-  const checked = new CheckedBlobStore(directory.blobs, { recheckAfterMs: () => 1e12, now: Date.now, onDamaged })
+  const checked = new VerifyingBlobStore(directory.blobs, { recheckAfterMs: () => 1e12, now: Date.now, onDamaged })
   const stores = { records: directory.records, blobs: checked }
-  const online = await createMaintenance(stores)
+  const online = await createMaintenanceFixture(stores)
   await online.upstream.publish('1.0.0')
   const digests = []
   for (const platform of [linux, arm]) {
-    const { value } = await online.archives.open({ address: widget, version: v1, platform }, newCall())
+    const { value } = await online.archives.open(
+      { address: widgetProviderAddress, version: VERSION_1_0_0, platform },
+      createTestContext(),
+    )
     digests.push(value.digest)
     await value[Symbol.asyncDispose]()
   }
-  const { value: module } = await online.module.modules.get(everything, moduleId('net'), newCall())
+  const { value: module } = await online.module.modules.get(
+    unrestrictedView,
+    createAcmeModuleId('net'),
+    createTestContext(),
+  )
   await expect.poll(async () => (await directory.records.children(['hashes'])).length).toBe(2)
-  const maintenance = isSealed ? await createMaintenance(stores, { isSealed }) : online
+  const maintenance = isSealed ? await createMaintenanceFixture(stores, { isSealed }) : online
   const { inventory, removal, records, blobs, log } = maintenance
   const observed: string[] = []
   const observer: ScrubObserver = {
@@ -58,14 +72,19 @@ async function createFilledCache({ isSealed = false } = {}) {
     scrubEnded: ({ orphans, dangling }) => void observed.push(`ended ${orphans} ${dangling}`),
   }
   const { holds } = maintenance
-  const restorer = new Restoration({ ...maintenance, blobs })
-  const verify = new Verify({
+  const restorer = new LostFileRestorer({ ...maintenance, blobs })
+  const verify = new VerifyJobHandler({
     ...{ itemRecords: maintenance.itemRecords, inventory, removal, records, blobs, checked, holds, restorer, log },
     ...{ rate: () => 1e12, observer, now: Date.now },
   })
-  const jobs = new Jobs({ store: new MemoryStateStore(), clientWork: new ClientWork(), now: Date.now, log })
+  const jobs = new JobScheduler({
+    store: new MemoryStateStore(),
+    clientWork: new ClientFetchTracker(),
+    now: Date.now,
+    log,
+  })
   jobs.register(verify)
-  const run = async (request: VerifyRequest) => {
+  const run = async (request: VerifyJobRequest) => {
     const { id } = await jobs.start(verify, request)
     await expect.poll(() => jobs.get(id).state).toMatch(/done|failed|cancelled/)
     const { items } = await jobs.items(id, { limit: 100 })
@@ -141,7 +160,7 @@ describe('the verify job', () => {
 
   it('refetches a damaged SHA256SUMS file', async () => {
     const { run, providerStore } = await createFilledCache()
-    const { release } = await providerStore.find(widgetV1)
+    const { release } = await providerStore.find(widgetV1ReleaseId)
     const authentication = release?.platforms.linux_amd64?.authentication
     const sums = authentication?.rule === 'unsigned-checksums' ? authentication.sums : ''
     await damage(sums)
@@ -170,7 +189,7 @@ describe('the verify job', () => {
     const { run, first, upstream, inventory, observed } = await createFilledCache()
     const name = `${WIDGET} linux_amd64`
     await rm(pathOf(first))
-    upstream.beforeArchive = () => Promise.reject(outage())
+    upstream.beforeArchive = () => Promise.reject(originUnreachableError())
     expect((await run(fullVerification))[name]).toMatchObject({
       outcome: 'failed',
       reason: expect.stringMatching(/is missing.*it cannot be fetched again: no route/),
@@ -238,14 +257,14 @@ describe('the verify job', () => {
 
   it('reports an unreadable record without downloading its archive again', async () => {
     const before = await createFilledCache()
-    const version = ['providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0']
+    const version = ['providers', widgetProviderAddress.hostname, 'acme', 'widget', 'versions', '1.0.0']
     await directory.records.put([...version, 'archives', 'linux_amd64'], { format: 9 })
-    await directory.records.put(['modules', widget.hostname, 'acme', 'net', 'aws', '1.0.0'], 'nonsense')
+    await directory.records.put(['modules', widgetProviderAddress.hostname, 'acme', 'net', 'aws', '1.0.0'], 'nonsense')
     const { run, upstream, moduleParts } = await createFilledCache()
     upstream.requests.length = 0
     await directory.records.put([...version, 'archives', 'linux_arm64'], { format: 9 })
-    const maintenance = await createMaintenance({ records: directory.records, blobs: before.blobs, upstream })
-    expect((await maintenance.providerStore.find(widgetV1)).archives.has('linux_arm64')).toBe(false)
+    const maintenance = await createMaintenanceFixture({ records: directory.records, blobs: before.blobs, upstream })
+    expect((await maintenance.providerStore.find(widgetV1ReleaseId)).archives.has('linux_arm64')).toBe(false)
     const result = await run(fullVerification)
     expect(result.records?.reason).toMatch(/linux_arm64 cannot be read/)
     expect(upstream.count('archive')).toBe(0)
@@ -295,14 +314,17 @@ describe('the verify job', () => {
       platforms: ['linux_amd64'],
       bytes: () => Buffer.alloc(8_000_000, 'x'),
     })
-    const version = (await maintenance.providerLists.list(widget, newCall())).value.find((each) => each === '2.0.0')
+    const version = (await maintenance.providerLists.list(widgetProviderAddress, createTestContext())).value.find(
+      (each) => each === '2.0.0',
+    )
     const listed =
       version ??
-      (await maintenance.providerLists.fetch(widget, newCall())).versions.find((each) => each.version === '2.0.0')
-        ?.version
+      (await maintenance.providerLists.fetch(widgetProviderAddress, createTestContext())).versions.find(
+        (each) => each.version === '2.0.0',
+      )?.version
     if (listed === undefined) throw new Error('not listed')
-    const id = { address: widget, version: listed, platform: linux }
-    await (await archives.open(id, newCall())).value[Symbol.asyncDispose]()
+    const id = { address: widgetProviderAddress, version: listed, platform: linux }
+    await (await archives.open(id, createTestContext())).value[Symbol.asyncDispose]()
     const delays = monitorEventLoopDelay({ resolution: 1 })
     delays.enable()
     const start = performance.now()
@@ -312,7 +334,7 @@ describe('the verify job', () => {
     const over = running.then(() => {
       isOver = true
     })
-    await (await archives.open(id, newCall())).value[Symbol.asyncDispose]()
+    await (await archives.open(id, createTestContext())).value[Symbol.asyncDispose]()
     expect(isOver).toBe(false)
     await over
     delays.disable()

@@ -3,18 +3,18 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { WantedItem } from '../../../../src/admin-api/wanted.ts'
 import { parseWarmList } from '../../../../src/terraform/protocol/warm-source.ts'
-import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
+import { readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
-import { publishFiles } from '../../../fixtures/origin/sample-modules.ts'
-import { HOST } from '../../access/two-teams.ts'
-import { operate } from '../../in-house/in-house-fixture.ts'
-import { signIn } from '../../ui/console-client.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
+import { SHARED_REGISTRY_HOST } from '../../access/two-teams.ts'
+import { captureCommandOutput } from '../../in-house/in-house-fixture.ts'
+import { signInToConsole } from '../../ui/console-client.ts'
 
-const WIDGET = `${HOST}/acme/widget`
+const WIDGET = `${SHARED_REGISTRY_HOST}/acme/widget`
 const POLICY = {
-  providers: { exclude: [`${HOST}/acme/secret`] },
+  providers: { exclude: [`${SHARED_REGISTRY_HOST}/acme/secret`] },
   versions: { [WIDGET]: '!= 1.1.0, < 3' },
   preReleases: false,
 }
@@ -38,7 +38,7 @@ function report(mirror: TestMirror, address: string, version: string, platform =
 }
 
 async function listWanted(mirror: TestMirror): Promise<WantedItem[]> {
-  return JSON.parse((await askAdmin(mirror, '/wanted')).text).items
+  return JSON.parse((await requestAdmin(mirror, '/wanted')).text).items
 }
 
 async function listLines(mirror: TestMirror): Promise<string[]> {
@@ -50,26 +50,28 @@ test.each(['online', 'sealed'])(
   async (mode) => {
     await using mirror = await start({ mode, policy: POLICY })
     const respond = async (name: string) => {
-      const { status, headers, body } = await report(mirror, `${HOST}/acme/${name}`, '1.0.0')
+      const { status, headers, body } = await report(mirror, `${SHARED_REGISTRY_HOST}/acme/${name}`, '1.0.0')
       const text = JSON.stringify([status, { ...headers, date: '' }, body.toString()])
       return text.replaceAll(name, 'NAME').replaceAll(String(headers['x-request-id']), 'ID')
     }
     expect(await respond('secret')).toBe(await respond('absent'))
-    expect(await listLines(mirror)).toEqual([`${HOST}/acme/absent 1.0.0 linux_amd64`])
+    expect(await listLines(mirror)).toEqual([`${SHARED_REGISTRY_HOST}/acme/absent 1.0.0 linux_amd64`])
   },
 )
 
 test('a client explanation names the kind of policy rule without details, and queries no origin', async () => {
-  const key = await createOriginKey()
+  const key = await createOriginSigningKey()
   await origin.publish({ provider: 'acme/signed', version: '1.0.0', key })
   await origin.publish({ provider: 'acme/signed', version: '2.0.0' })
-  await using mirror = await start({ policy: { ...POLICY, signers: { [`${HOST}/acme/signed`]: [key.keyId] } } })
+  await using mirror = await start({
+    policy: { ...POLICY, signers: { [`${SHARED_REGISTRY_HOST}/acme/signed`]: [key.keyId] } },
+  })
   for (const name of ['widget', 'signed']) await mirror.index(`acme/${name}`)
   const before = origin.requests.length
   const messageOf = async (address: string, version: string) => (await report(mirror, address, version)).json().error
   expect(await messageOf(WIDGET, '2.0.0-rc1')).toContain('2.0.0-rc1 is a pre-release')
   expect(await messageOf(WIDGET, '>= 3')).toContain('widget >= 3.0.0 is banned')
-  const ofSigner = await messageOf(`${HOST}/acme/signed`, '>= 2')
+  const ofSigner = await messageOf(`${SHARED_REGISTRY_HOST}/acme/signed`, '>= 2')
   expect(ofSigner).toContain('2.0.0 is not signed by a key that the policy of this mirror accepts')
   expect(ofSigner).not.toContain(key.keyId)
   expect((await report(mirror, WIDGET, '~> 1.0')).json()).toEqual({ version: '1.0.0' })
@@ -98,14 +100,14 @@ test('the wanted list survives a restart, with the most specific request for eac
   for (const name of ['widget', 'gadget']) await mirror.index(`acme/${name}`)
   await mirror.version('acme/widget', '1.0.0')
   await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64')
-  await mirror.request(`/v1/modules/${HOST}/acme/net/aws/1.0.0/download`)
+  await mirror.request(`/v1/modules/${SHARED_REGISTRY_HOST}/acme/net/aws/1.0.0/download`)
   await mirror.request('/releases/releases.hashicorp.com/terraform/1.9.0/terraform_1.9.0_linux_arm64.zip')
   await expect.poll(() => mirror.logText).toContain('linux_arm64')
   await mirror.restart()
   expect(parseWarmList((await listLines(mirror)).join('\n'), 'wanted')).toEqual({
-    modules: [{ source: `${HOST}/acme/net/aws`, version: '1.0.0' }],
+    modules: [{ source: `${SHARED_REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' }],
     providers: [
-      { source: `${HOST}/acme/gadget`, version: 'latest' },
+      { source: `${SHARED_REGISTRY_HOST}/acme/gadget`, version: 'latest' },
       { source: WIDGET, version: '1.0.0', platforms: ['darwin_arm64'] },
       { source: 'terraform', version: '1.9.0', platforms: ['linux_arm64'] },
     ],
@@ -113,20 +115,23 @@ test('the wanted list survives a restart, with the most specific request for eac
 })
 
 test('client input cannot inject lines or arguments into the wanted list', async () => {
-  await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
+  await using mirror = await start({ mode: 'sealed', git: { [SHARED_REGISTRY_HOST]: { include: ['acme/*'] } } })
   const long = Array.from({ length: 60 }, (_, index) => `!= 1.0.${index}`).join()
   for (const text of ['\nmodule a/b/c', ' --force', ' # x', ' a/b', '\r', '\u2028', `,${long}`]) {
     await report(mirror, WIDGET + encodeURIComponent(text), '1.0.0')
     await report(mirror, WIDGET, `>= 1.0.0${text}`)
     await report(mirror, WIDGET, '>= 1.0.0', `linux_amd64${text}`)
-    const query = new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, ref: `v1.0.0${text}` })
+    const query = new URLSearchParams({
+      repository: `git::https://${SHARED_REGISTRY_HOST}/acme/net`,
+      ref: `v1.0.0${text}`,
+    })
     await mirror.request(`/v1/client/explain-ref?${query}`)
   }
   for (const ref of ['a/../v1.0.0', 'a//b', 'a..b', 'a.lock'])
     await mirror.request(
-      `/v1/client/explain-ref?${new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, ref })}`,
+      `/v1/client/explain-ref?${new URLSearchParams({ repository: `git::https://${SHARED_REGISTRY_HOST}/acme/net`, ref })}`,
     )
-  await report(mirror, `${HOST}/acme/gadget`, '> 3, < 2')
+  await report(mirror, `${SHARED_REGISTRY_HOST}/acme/gadget`, '> 3, < 2')
   // Terraform allows white space around a constraint.
   expect(await listLines(mirror)).toEqual([`${WIDGET} >= 1.0.0 linux_amd64`])
 })
@@ -148,28 +153,28 @@ test('with history.callers off, the wanted list shows no callers and removes the
 test('a mistyped address stays on the wanted list until wanted --clear', async () => {
   await using mirror = await start({ mode: 'sealed' })
   await mirror.index('acme/widgett')
-  expect(await operate(mirror, 'wanted', '--clear')).toBe(`0 ${WIDGET}t latest\n`)
+  expect(await captureCommandOutput(mirror, 'wanted', '--clear')).toBe(`0 ${WIDGET}t latest\n`)
   expect(await listLines(mirror)).toEqual([])
 })
 
 test('the command and the console can dismiss single wanted list entries', async () => {
   await using mirror = await start({ mode: 'sealed' })
   for (const directory of ['a', 'b', 'c'])
-    await mirror.request(`/v1/client/explain/${HOST}/acme/net/aws?version=>1&directory=${directory}`)
+    await mirror.request(`/v1/client/explain/${SHARED_REGISTRY_HOST}/acme/net/aws?version=>1&directory=${directory}`)
   const [a = '', b = '', c = ''] = await listLines(mirror)
-  expect(await operate(mirror, 'wanted', '--dismiss', c, '--dismiss', 'net')).toMatch(
+  expect(await captureCommandOutput(mirror, 'wanted', '--dismiss', c, '--dismiss', 'net')).toMatch(
     /^1 .*"net" is not on the wanted list/,
   )
-  expect(await operate(mirror, 'wanted', '--dismiss', a)).toBe(`0 ${a}\n`)
-  const { open, post } = await signIn(mirror, await readToken(mirror))
+  expect(await captureCommandOutput(mirror, 'wanted', '--dismiss', a)).toBe(`0 ${a}\n`)
+  const { open, post } = await signInToConsole(mirror, await readAdminToken(mirror))
   expect((await open('wanted')).html).toContain(`name="line" value="${b.replace('>', '&gt;')}"`)
   await post('dismiss', { line: b })
   expect(await listLines(mirror)).toEqual([c])
 })
 
 test('a wanted list line omits an unsafe directory, and supports a tag named latest', async () => {
-  await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
-  const repository = `git::https://${HOST}/acme/net`
+  await using mirror = await start({ mode: 'sealed', git: { [SHARED_REGISTRY_HOST]: { include: ['acme/*'] } } })
+  const repository = `git::https://${SHARED_REGISTRY_HOST}/acme/net`
   for (const directory of ['a b', 'a\n', '../a', '/a', 'a?ref=b', 'a#b', 'a@1', '*', 'a'.repeat(500)])
     await mirror.request(`/v1/client/explain-ref?${new URLSearchParams({ repository, ref: 'latest', directory })}`)
   expect(await listLines(mirror)).toEqual([`module ${repository} latest`])
@@ -181,20 +186,23 @@ test('clearing specific lines of the wanted list keeps entries that were added l
   await report(mirror, WIDGET, '1.0.0')
   const lines = await listLines(mirror)
   await report(mirror, WIDGET, '1.1.0')
-  await askAdmin(mirror, '/wanted', { method: 'DELETE', body: { lines } })
+  await requestAdmin(mirror, '/wanted', { method: 'DELETE', body: { lines } })
   expect(await listLines(mirror)).toEqual([`${WIDGET} 1.1.0 linux_amd64`])
-  await askAdmin(mirror, '/wanted', { method: 'DELETE' })
+  await requestAdmin(mirror, '/wanted', { method: 'DELETE' })
   expect(await listLines(mirror)).toEqual([])
 })
 
 test('a sealed mirror suggests a cached module that differs only in letter case', async () => {
-  publishFiles(origin, 'Acme/net/aws', '1.0.0', { 'main.tf': '# net' })
+  publishModuleFiles(origin, 'Acme/net/aws', '1.0.0', { 'main.tf': '# net' })
   await using online = await start({})
-  await operate(online, 'warm', `${HOST}/Acme/net/aws`)
+  await captureCommandOutput(online, 'warm', `${SHARED_REGISTRY_HOST}/Acme/net/aws`)
   await online.stop()
   await using mirror = await startMirror({ origin, directory: online.directory, config: { mode: 'sealed' } })
-  const explain = async (version: string) => (await report(mirror, `${HOST}/acme/net/aws`, version)).json().error
-  expect(await explain('1.0.0')).toContain(`The mirror has ${HOST}/Acme/net/aws, which differs in letter case`)
+  const explain = async (version: string) =>
+    (await report(mirror, `${SHARED_REGISTRY_HOST}/acme/net/aws`, version)).json().error
+  expect(await explain('1.0.0')).toContain(
+    `The mirror has ${SHARED_REGISTRY_HOST}/Acme/net/aws, which differs in letter case`,
+  )
   expect(await explain('2.0.0')).not.toContain('Acme')
 })
 
@@ -219,9 +227,9 @@ test('an invalid entry in the stored wanted list does not hide the other entries
 })
 
 test('the wanted list omits repositories that the mirror or a policy does not allow', async () => {
-  const policy = { git: { exclude: [`${HOST}/acme/denied`] } }
-  await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } }, policy })
+  const policy = { git: { exclude: [`${SHARED_REGISTRY_HOST}/acme/denied`] } }
+  await using mirror = await start({ mode: 'sealed', git: { [SHARED_REGISTRY_HOST]: { include: ['acme/*'] } }, policy })
   for (const path of ['acme/denied', 'other/net', 'acme/net'])
-    await mirror.request(`/v1/client/explain-ref?repository=git::https://${HOST}/${path}&ref=v1.0.0`)
-  expect(await listLines(mirror)).toEqual([`module git::https://${HOST}/acme/net v1.0.0`])
+    await mirror.request(`/v1/client/explain-ref?repository=git::https://${SHARED_REGISTRY_HOST}/${path}&ref=v1.0.0`)
+  expect(await listLines(mirror)).toEqual([`module git::https://${SHARED_REGISTRY_HOST}/acme/net v1.0.0`])
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { findTarget } from '../../../../src/server/operations/warm/call-target.ts'
+import { resolveModuleCallTarget } from '../../../../src/server/operations/warm/call-target.ts'
 import { DEFAULT_REGISTRIES } from '../../../../src/terraform/protocol/default-registry.ts'
 
 test.each([
@@ -8,5 +8,7 @@ test.each([
   ['git::gitlab.com/acme/net/aws', { host: 'gitlab.com', path: 'acme/net' }],
   ['github.com/acme/net/aws', { host: 'github.com', path: 'acme/net' }],
 ])('the module source %s without a version resolves to %j', (source, address) => {
-  expect(findTarget({ source, version: undefined }, DEFAULT_REGISTRIES.terraform)).toMatchObject({ address })
+  expect(resolveModuleCallTarget({ source, version: undefined }, DEFAULT_REGISTRIES.terraform)).toMatchObject({
+    address,
+  })
 })

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
-import { createWarm, planned, warmed } from './warm-fixture.ts'
+import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import { createWarmFixture, runWarmDryRun, runWarmJob } from './warm-fixture.ts'
 
 const HOST = 'registry.example.test'
 const callModule = (source: string, more = '') => `module "m" {\n  source = "${source}"\n  ${more}\n}\n`
@@ -9,7 +9,7 @@ const requireProvider = (type: string) =>
 
 describe('the coverage report', () => {
   it('reports each uncovered dependency with file, line, reason and remedy, also after a restart', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     await parts.providersUpstream.publish('acme/widget', '1.0.0')
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', {
       'a.tf': 'oops',
@@ -22,7 +22,7 @@ describe('the coverage report', () => {
       'c.tf': requireProvider('nothing'),
     }
     const notCovered = [{ file: 'link.tf', reason: 'not read', remedy: 'Fix it.' }]
-    const { job, outcomes } = await warmed(parts, { configuration, checkout: { notCovered } })
+    const { job, outcomes } = await runWarmJob(parts, { configuration, checkout: { notCovered } })
     expect(outcomes[`${HOST}/acme/widget 1.0.0 linux_amd64`]).toBe('done')
     expect(job.coverage).toMatchObject({
       roots: [{ path: '.', clients: ['terraform'] }],
@@ -36,12 +36,12 @@ describe('the coverage report', () => {
       { file: `${HOST}/acme/net/aws 1.0.0 //a.tf`, line: 1 },
       { file: `${HOST}/acme/net/aws 1.0.0 //c.tf`, line: 2 },
     ])
-    const restarted = createWarm({ store: parts.store })
+    const restarted = createWarmFixture({ store: parts.store })
     await restarted.jobs.resumeAll()
     expect(restarted.jobs.get(job.id).coverage).toEqual(job.coverage)
   })
 
-  it.each<[string, number, Partial<WarmRequest>]>([
+  it.each<[string, number, Partial<WarmJobRequest>]>([
     ['an optional root', 1, { configurationRoots: ['', 'sub'], checkout: { optional: ['sub'] } }],
     ['an optional file', 1, { configuration: { 'link.tf': callModule('./sub') }, checkout: { optional: ['link.tf'] } }],
     ['a test', 1, { configuration: { 'a.tftest.hcl': 'run "a" {\n  module {\n    source = "./sub"\n  }\n}\n' } }],
@@ -68,17 +68,17 @@ describe('the coverage report', () => {
       ...wanted,
       configuration: { 'main.tf': '', 'sub/main.tf': requireProvider('nothing'), ...wanted.configuration },
     }
-    const { job } = await warmed(createWarm(), request)
+    const { job } = await runWarmJob(createWarmFixture(), request)
     expect(job).toMatchObject({ outcomes: { notPublished: 1 }, coverage: { optionalFailures } })
-    expect((await planned(createWarm(), request)).plan.coverage).toEqual(job.coverage)
+    expect((await runWarmDryRun(createWarmFixture(), request)).plan.coverage).toEqual(job.coverage)
   })
 })
 
 it('a lock file mismatch in an optional root is reported, but does not fail a required package', async () => {
-  const parts = createWarm()
+  const parts = createWarmFixture()
   await parts.providersUpstream.publish('acme/widget', '1.0.0')
   const lock = `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n  hashes = ["zh:${'0'.repeat(64)}"]\n}\n`
-  const { job } = await warmed(parts, {
+  const { job } = await runWarmJob(parts, {
     configuration: { 'main.tf': requireProvider('widget'), 'old/.terraform.lock.hcl': lock },
     configurationRoots: ['', 'old'],
     checkout: { optional: ['old'] },
@@ -88,7 +88,7 @@ it('a lock file mismatch in an optional root is reported, but does not fail a re
 })
 
 it('a registry module is read with the arguments of each call', async () => {
-  const parts = createWarm()
+  const parts = createWarmFixture()
   const inner = callModule(`${HOST}/acme/base/aws`, 'version = var.v')
   parts.modulesUpstream.publish('acme/net/aws', '1.0.0', {
     'main.tf': `variable "v" {\n  default = "1.0.0"\n}\n${inner}`,
@@ -97,7 +97,7 @@ it('a registry module is read with the arguments of each call', async () => {
     parts.modulesUpstream.publish('acme/base/aws', version, { 'main.tf': '' })
   const main =
     callModule(`${HOST}/acme/net/aws`) + callModule(`${HOST}/acme/net/aws`, 'v = "2.0.0"').replace('"m"', '"n"')
-  const { outcomes } = await warmed(parts, { configuration: { 'main.tf': main } })
+  const { outcomes } = await runWarmJob(parts, { configuration: { 'main.tf': main } })
   expect(Object.keys(outcomes).sort()).toEqual(
     ['base/aws 1.0.0', 'base/aws 2.0.0', 'net/aws 1.0.0'].map((each) => `${HOST}/acme/${each}`),
   )
@@ -106,7 +106,7 @@ it('a registry module is read with the arguments of each call', async () => {
 describe('warming for both Terraform and OpenTofu', () => {
   const text = 'provider "widget" {}'
 
-  it.each<[string, Partial<WarmRequest>]>([
+  it.each<[string, Partial<WarmJobRequest>]>([
     ['a .tofu file has a .tf file of the same name', { configuration: { 'a.tf': text, 'a.tofu': text } }],
     [
       'another root is for OpenTofu',
@@ -130,16 +130,16 @@ describe('warming for both Terraform and OpenTofu', () => {
       { providers: [{ source: 'hashicorp/widget', version: 'latest' }], clients: ['terraform', 'tofu'] },
     ],
   ])('warms the providers of both registries if %s', async (_, wanted) => {
-    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    const parts = createWarmFixture({ view: { id: 'all', allowsOrigin: () => true } })
     const providers = ['registry.opentofu.org', 'registry.terraform.io'].map((host) => `${host}/hashicorp/widget`)
     for (const provider of providers) await parts.providersUpstream.publish(provider, '1.0.0')
-    const { outcomes } = await warmed(parts, wanted)
+    const { outcomes } = await runWarmJob(parts, wanted)
     expect(outcomes).toEqual(Object.fromEntries(providers.map((provider) => [`${provider} 1.0.0 linux_amd64`, 'done'])))
   })
 })
 
 it('the units of a Terragrunt stack choose their provider versions separately', async () => {
-  const parts = createWarm()
+  const parts = createWarmFixture()
   for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
   const configuration = {
     'terragrunt.stack.hcl': ['a', 'b']
@@ -148,7 +148,7 @@ it('the units of a Terragrunt stack choose their provider versions separately', 
     'a/main.tf': requireProvider('widget'),
     'b/main.tf': `${requireProvider('widget')}provider "widget" { version = "< 2" }`,
   }
-  const { outcomes } = await warmed(parts, { configuration, client: 'terraform' })
+  const { outcomes } = await runWarmJob(parts, { configuration, client: 'terraform' })
   expect(outcomes).toEqual({
     [`${HOST}/acme/widget 1.0.0 linux_amd64`]: 'done',
     [`${HOST}/acme/widget 2.0.0 linux_amd64`]: 'done',
@@ -159,7 +159,7 @@ describe('a lock file that Terraform wrote', () => {
   const [TERRAFORM, TOFU] = ['registry.terraform.io', 'registry.opentofu.org']
   const lock = (provider: string, version = '1.0.0', hashes = '') =>
     `provider "${provider}" {\n  version = "${version}"\n  ${hashes}\n}\n`
-  const root = (source: string, text: string): Partial<WarmRequest> => ({
+  const root = (source: string, text: string): Partial<WarmJobRequest> => ({
     configuration: {
       'main.tf': `terraform {\n  required_providers {\n    a = { source = "${source}" }\n  }\n}\n`,
       '.terraform.lock.hcl': text,
@@ -167,7 +167,7 @@ describe('a lock file that Terraform wrote', () => {
   })
   const written = lock(`${TERRAFORM}/hashicorp/a`)
 
-  it.each<[string, Partial<WarmRequest>, string[]]>([
+  it.each<[string, Partial<WarmJobRequest>, string[]]>([
     [
       'keeps hashicorp/* at its version, without its hashes',
       root('hashicorp/a', lock(`${TERRAFORM}/hashicorp/a`, '1.0.0', `hashes = ["zh:${'0'.repeat(64)}"]`)),
@@ -195,10 +195,10 @@ describe('a lock file that Terraform wrote', () => {
       [TOFU, TERRAFORM].map((host) => `${host}/hashicorp/a 1.0.0`),
     ],
   ])('when warming for OpenTofu, a Terraform lock file %s', async (_, wanted, releases) => {
-    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    const parts = createWarmFixture({ view: { id: 'all', allowsOrigin: () => true } })
     for (const provider of [TERRAFORM, TOFU].flatMap((host) => [`${host}/hashicorp/a`, `${host}/acme/a`]))
       for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish(provider, version)
-    const { outcomes } = await warmed(parts, { ...wanted, client: 'tofu' })
+    const { outcomes } = await runWarmJob(parts, { ...wanted, client: 'tofu' })
     expect(outcomes).toEqual(Object.fromEntries(releases.map((release) => [`${release} linux_amd64`, 'done'])))
   })
 
@@ -206,37 +206,37 @@ describe('a lock file that Terraform wrote', () => {
     ['acme/a', 0],
     ['hashicorp/a', 1],
   ])('if the OpenTofu registry lacks a locked provider, code that requires %s has %i gaps', async (source, gaps) => {
-    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    const parts = createWarmFixture({ view: { id: 'all', allowsOrigin: () => true } })
     await parts.providersUpstream.publish(`${TOFU}/acme/a`, '1.0.0')
-    const { job } = await warmed(parts, { ...root(source, written), client: 'tofu' })
+    const { job } = await runWarmJob(parts, { ...root(source, written), client: 'tofu' })
     expect(job.coverage).toMatchObject({ notCoveredCount: gaps, optionalFailures: 1 - gaps })
   })
 
   it('reports the entries of a standalone lock file that OpenTofu ignores', async () => {
     const lockFiles = [written + lock(`${TERRAFORM}/acme/a`)]
-    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    const parts = createWarmFixture({ view: { id: 'all', allowsOrigin: () => true } })
     for (const provider of [`${TERRAFORM}/acme/a`, `${TERRAFORM}/hashicorp/a`, `${TOFU}/hashicorp/a`])
       await parts.providersUpstream.publish(provider, '1.0.0')
-    const { job } = await warmed(parts, { lockFiles, client: 'tofu' })
+    const { job } = await runWarmJob(parts, { lockFiles, client: 'tofu' })
     expect(job.coverage?.notCovered).toMatchObject([{ line: 5, reason: expect.stringContaining('OpenTofu ignores') }])
   })
 })
 
 it('a registry module that calls itself is reported', async () => {
-  const parts = createWarm()
+  const parts = createWarmFixture()
   const configuration = { 'main.tf': callModule(`${HOST}/acme/net/aws`) }
   parts.modulesUpstream.publish('acme/net/aws', '1.0.0', configuration)
-  const { job } = await warmed(parts, { configuration })
+  const { job } = await runWarmJob(parts, { configuration })
   expect(job.coverage?.notCovered).toMatchObject([{ reason: expect.stringContaining('leads back') }])
 })
 
 describe('a locked provider', () => {
   const lock = { '.terraform.lock.hcl': `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n` }
   const warmBoth = async (files: Record<string, string>, environment = {}) => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
     const configuration = { 'main.tf': requireProvider('widget'), ...lock, ...files }
-    const { job, outcomes } = await warmed(parts, { configuration, checkout: { environment }, client: 'terraform' })
+    const { job, outcomes } = await runWarmJob(parts, { configuration, checkout: { environment }, client: 'terraform' })
     expect(Object.values(outcomes)).toEqual(['done', 'done'])
     return job.coverage?.notCovered
   }
@@ -264,12 +264,12 @@ it.each([
 ])(
   'fetches a tfr:// source, and reports a bypass unless its host is the mirror (own host: %s)',
   async (isOwn, notCovered) => {
-    const parts = createWarm({ isOwnHost: (host) => isOwn && host === HOST })
+    const parts = createWarmFixture({ isOwnHost: (host) => isOwn && host === HOST })
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': '' })
     const configuration = {
       'terragrunt.hcl': `terraform {\n  source = "tfr://${HOST}/acme/net/aws?version=1.0.0"\n}\n`,
     }
-    const { job } = await warmed(parts, { configuration })
+    const { job } = await runWarmJob(parts, { configuration })
     expect(job).toMatchObject({ outcomes: { done: 1, failed: 0 }, coverage: { notCovered } })
   },
 )

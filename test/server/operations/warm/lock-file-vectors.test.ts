@@ -1,6 +1,9 @@
 import { existsSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { describeRejection, findRejection } from '../../../../src/server/operations/warm/lock-comparison.ts'
+import {
+  describeLockFileMismatch,
+  findLockFileMismatch,
+} from '../../../../src/server/operations/warm/lock-comparison.ts'
 import { parseWarmRequest } from '../../../../src/server/operations/warm/warm-request-parser.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import {
@@ -10,9 +13,14 @@ import {
   parseSha256,
 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
-import { describeVectors, readJsonVector, readVector, VECTORS_ROOT } from '../../../terraform/protocol/vectors.ts'
-import { failureOf } from '../../mirror/parts-fixture.ts'
-import { createWarm, planned, request } from './warm-fixture.ts'
+import {
+  describeWithTestVectors,
+  readJsonTestVector,
+  readTestVector,
+  TEST_VECTORS_DIRECTORY,
+} from '../../../terraform/protocol/vectors.ts'
+import { captureRejection } from '../../mirror/parts-fixture.ts'
+import { buildWarmJobRequest, createWarmFixture, runWarmDryRun } from './warm-fixture.ts'
 
 /**
  * Real-world lock files, each with its result in Terraform 1.11.4. A file that Terraform loads must be planned exactly.
@@ -26,8 +34,8 @@ interface ReferenceResult {
 
 /** The body of a skipped suite runs too. */
 function readReferenceResults(): ReferenceResult[] {
-  if (!existsSync(VECTORS_ROOT)) return []
-  return (readJsonVector('lockfiles/REFERENCE-VERDICTS.json') as { results: ReferenceResult[] }).results
+  if (!existsSync(TEST_VECTORS_DIRECTORY)) return []
+  return (readJsonTestVector('lockfiles/REFERENCE-VERDICTS.json') as { results: ReferenceResult[] }).results
 }
 
 /** An independent line-based parser, which works only for valid lock files as Terraform formats them. */
@@ -51,12 +59,12 @@ const NO_DIGEST = assertSha256('0'.repeat(64))
 const everything = { id: 'test', allowsOrigin: () => true }
 const referenceResults = readReferenceResults()
 
-describeVectors('real lock files', () => {
+describeWithTestVectors('real lock files', () => {
   it.each(referenceResults.filter(({ rc }) => rc === 0))(
     'a dry run of $file plans exactly its providers and versions',
     async ({ file }) => {
-      const text = readVector(`lockfiles/${file}`)
-      const { outcomes } = await planned(createWarm({ view: everything }), {
+      const text = readTestVector(`lockfiles/${file}`)
+      const { outcomes } = await runWarmDryRun(createWarmFixture({ view: everything }), {
         lockFiles: [text],
         platforms: ['linux_amd64'],
       })
@@ -68,8 +76,12 @@ describeVectors('real lock files', () => {
   it.each(referenceResults.filter(({ rc }) => rc === 0))(
     'the lock file $file accepts exactly the hashes that it lists',
     async ({ file }) => {
-      const text = readVector(`lockfiles/${file}`)
-      const { locked } = await parseWarmRequest(request({ lockFiles: [text] }), ORIGIN, AbortSignal.timeout(20_000))
+      const text = readTestVector(`lockfiles/${file}`)
+      const { locked } = await parseWarmRequest(
+        buildWarmJobRequest({ lockFiles: [text] }),
+        ORIGIN,
+        AbortSignal.timeout(20_000),
+      )
       const byLines = readByLines(text)
       expect(locked.map(({ address }) => formatProviderAddress(address))).toEqual(byLines.map(({ name }) => name))
       for (const [n, { hashes }] of locked.entries()) {
@@ -79,13 +91,15 @@ describeVectors('real lock files', () => {
           if (parsePackageHash(hash) === undefined) continue
           const digest = parseSha256(hash.replace(/^zh:/, '')) ?? NO_DIGEST
           const all = async () => [`zh:${digest}`, hash] as PackageHash[]
-          expect(await findRejection([{ hashes }], digest, all)).toBeUndefined()
+          expect(await findLockFileMismatch([{ hashes }], digest, all)).toBeUndefined()
         }
         const known = expected.filter((hash) => /^(zh|h1):/.test(hash))
-        const other = await findRejection([{ hashes }], NO_DIGEST, async () => [`zh:${NO_DIGEST}` as PackageHash])
+        const other = await findLockFileMismatch([{ hashes }], NO_DIGEST, async () => [
+          `zh:${NO_DIGEST}` as PackageHash,
+        ])
         // Clients ignore unknown hash schemes, and accept any archive if no hash remains.
         if (known.length === 0) expect(other).toBeUndefined()
-        else expect(other && describeRejection(other)).toContain(known[0])
+        else expect(other && describeLockFileMismatch(other)).toContain(known[0])
       }
     },
   )
@@ -93,9 +107,12 @@ describeVectors('real lock files', () => {
   it.each(referenceResults.filter(({ rc }) => rc !== 0))(
     'rejects the invalid lock file $file with a line and reason',
     async ({ file }) => {
-      const { warm } = createWarm({ view: everything })
-      const plan = warm.plan(request({ lockFiles: [readVector(`lockfiles/${file}`)] }), AbortSignal.timeout(20_000))
-      expect(await failureOf(plan)).toMatchObject({
+      const { warm } = createWarmFixture({ view: everything })
+      const plan = warm.plan(
+        buildWarmJobRequest({ lockFiles: [readTestVector(`lockfiles/${file}`)] }),
+        AbortSignal.timeout(20_000),
+      )
+      expect(await captureRejection(plan)).toMatchObject({
         code: 'CONFIGURATION_FILE_INVALID',
         fields: { file: '.terraform.lock.hcl', line: expect.any(Number), reason: expect.stringMatching(/.{10}/) },
       })

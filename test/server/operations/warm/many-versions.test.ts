@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { createWarm, planned, warmed } from './warm-fixture.ts'
+import { createWarmFixture, runWarmDryRun, runWarmJob } from './warm-fixture.ts'
 
 const VERSIONS = Array.from({ length: 20 }, (_, minor) => `1.${minor}.0`)
 
 async function withVersions() {
-  const parts = createWarm()
+  const parts = createWarmFixture()
   for (const version of VERSIONS) {
     await parts.providersUpstream.publish('acme/widget', version)
     parts.modulesUpstream.publish('acme/net/aws', version, { 'main.tf': '' })
@@ -21,9 +21,9 @@ test.each([
   'warming many %s of one address with %s constraints reuses the version list',
   async (kind, operator, source, lists) => {
     const parts = await withVersions()
-    await planned(parts, { [kind]: [{ source, version: 'latest' }] })
+    await runWarmDryRun(parts, { [kind]: [{ source, version: 'latest' }] })
     const list = vi.spyOn(parts[kind], 'listVersions')
-    const { plan } = await planned(parts, {
+    const { plan } = await runWarmDryRun(parts, {
       [kind]: VERSIONS.map((each) => ({ source, version: `${operator} ${each}` })),
     })
     expect(plan.items.map(({ item }) => item.split(' ')[1]).sort()).toEqual(VERSIONS.toSorted())
@@ -35,12 +35,12 @@ test.each([
 let busyMs = 1e9
 
 test.each([
-  ['a job', warmed],
-  ['a dry run', planned],
+  ['a job', runWarmJob],
+  ['a dry run', runWarmDryRun],
 ])('%s yields to the event loop even if all its data is in memory', async (_, run) => {
   const parts = await withVersions()
   const request = { providers: VERSIONS.map((version) => ({ source: 'acme/widget', version })), platforms: ['*'] }
-  await warmed(parts, request)
+  await runWarmJob(parts, request)
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => busyMs)
   onTestFinished(() => clock.mockRestore())
   const listPackages = parts.providers.listPackages.bind(parts.providers)

@@ -7,11 +7,11 @@ import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import type { JobItem } from '../../../../src/server/operations/jobs/job.ts'
-import { PROCESS_ENV, prepareFolder } from '../../../fixtures/mirror-fixture.ts'
+import type { ReadonlyJobItem } from '../../../../src/server/operations/jobs/job.ts'
+import { MIRROR_PROCESS_ENV, prepareMirrorDirectory } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
-import { request } from './warm-fixture.ts'
-import { openWarmHost } from './warm-host.ts'
+import { buildWarmJobRequest } from './warm-fixture.ts'
+import { openDiskWarmFixture } from './warm-host.ts'
 
 /** Kills, cancels and resumes warm jobs, with real directories and a real origin. */
 
@@ -29,11 +29,11 @@ beforeAll(async () => {
 afterAll(() => origin[Symbol.asyncDispose]())
 beforeEach(async () => {
   origin.reset()
-  directory = await prepareFolder({ origin })
+  directory = await prepareMirrorDirectory({ origin })
 })
 afterEach(() => rm(directory, { recursive: true, force: true }))
 
-const everything = request({
+const everything = buildWarmJobRequest({
   providers: VERSIONS.map((version) => ({ source: 'registry.example.test/acme/widget', version })),
   platforms: PLATFORMS,
 })
@@ -42,7 +42,7 @@ const everything = request({
 async function runChild(args: readonly string[], killAt = Number.POSITIVE_INFINITY): Promise<string[]> {
   const child = spawn(process.execPath, [CHILD, directory, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
-    env: PROCESS_ENV,
+    env: MIRROR_PROCESS_ENV,
   })
   const exited = once(child, 'exit')
   const lines: string[] = []
@@ -56,7 +56,7 @@ async function runChild(args: readonly string[], killAt = Number.POSITIVE_INFINI
 }
 
 /** The items in the journal of the only job. */
-async function readJournalItems(): Promise<JobItem[]> {
+async function readJournalItems(): Promise<ReadonlyJobItem[]> {
   const journals = join(directory, 'data', 'state', 'journals')
   const [name = ''] = (await readdir(journals)).filter((each) => each.startsWith('jobs-'))
   const lines = (await readFile(join(journals, name), 'utf8')).split('\n').filter((line) => line.includes('"item"'))
@@ -64,12 +64,12 @@ async function readJournalItems(): Promise<JobItem[]> {
 }
 
 /** How often an item's archive was requested from the origin. */
-function fetches({ item }: JobItem): number {
+function fetches({ item }: ReadonlyJobItem): number {
   return origin.count(`archive ${item.replace('registry.example.test/', '')}`)
 }
 
 test('a job of 200 items survives two SIGKILLs without refetching any finished item', async () => {
-  const decided: { item: JobItem; fetched: number }[][] = []
+  const decided: { item: ReadonlyJobItem; fetched: number }[][] = []
   await runChild([JSON.stringify(everything)], 20)
   decided.push((await readJournalItems()).map((item) => ({ item, fetched: fetches(item) })))
   await runChild([], 70)
@@ -110,7 +110,7 @@ describe('a canceled warm job', () => {
   ] as const)(
     'canceling a job leaves no open request or temporary file, and starts nothing new: %s',
     async (_, matcher, behavior) => {
-      await using host = await openWarmHost(directory, silentLog())
+      await using host = await openDiskWarmFixture(directory, silentLog())
       using fault = origin.fault(matcher, behavior)
       const { id } = await host.jobs.start(host.warm.kind, everything)
       await origin.until(() => fault.hitCount > 0)
@@ -128,13 +128,13 @@ describe('a canceled warm job', () => {
   test('a job stays canceled after a restart, and a new job fetches its items', async () => {
     const few = { ...everything, providers: everything.providers.slice(0, 2) }
     {
-      await using host = await openWarmHost(directory, silentLog())
+      await using host = await openDiskWarmFixture(directory, silentLog())
       using fault = origin.fault({ kind: 'archive' }, { hang: true })
       const { id } = await host.jobs.start(host.warm.kind, few)
       await origin.until(() => fault.hitCount > 0)
       await host.jobs.cancel(id)
     }
-    await using host = await openWarmHost(directory, silentLog())
+    await using host = await openDiskWarmFixture(directory, silentLog())
     expect(host.jobs.list({ limit: 5 }).items).toMatchObject([{ state: 'cancelled' }])
     const { id } = await host.jobs.start(host.warm.kind, few)
     for await (const _ of host.jobs.events(id, AbortSignal.timeout(20_000)));

@@ -1,14 +1,14 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
-import { SyntaxBudget } from '../../../../src/server/operations/warm/syntax-budget.ts'
-import { filesInMemory, SourceTree } from '../../../../src/terraform/hcl/source-tree.ts'
-import { request } from './warm-fixture.ts'
+import { ParsedHclMemoryBudget } from '../../../../src/server/operations/warm/syntax-budget.ts'
+import { createInMemoryFiles, SourceTree } from '../../../../src/terraform/hcl/source-tree.ts'
+import { buildWarmJobRequest } from './warm-fixture.ts'
 
-const LARGE = request({ configuration: { 'a.tf': ' '.repeat(3_000_000) } })
+const LARGE = buildWarmJobRequest({ configuration: { 'a.tf': ' '.repeat(3_000_000) } })
 const { signal } = new AbortController()
 
 /** Starts work that lasts until `end` is called. */
-function start(budget: SyntaxBudget, wanted = LARGE) {
+function start(budget: ParsedHclMemoryBudget, wanted = LARGE) {
   const { promise, resolve: end } = Promise.withResolvers<void>()
   const state: { onParsed?: () => void } = {}
   const done = budget.run(wanted, signal, async (onParsed) => {
@@ -19,8 +19,8 @@ function start(budget: SyntaxBudget, wanted = LARGE) {
 }
 
 it('a large warm request waits until another ends or shrinks, but a small one does not wait', async () => {
-  const budget = new SyntaxBudget()
-  const all = [start(budget), start(budget), start(budget), start(budget, request({}))]
+  const budget = new ParsedHclMemoryBudget()
+  const all = [start(budget), start(budget), start(budget), start(budget, buildWarmJobRequest({}))]
   const listStarted = () => setImmediate().then(() => all.map(({ state }) => state.onParsed !== undefined))
   expect(await listStarted()).toEqual([true, false, false, true])
   all[0]?.end()
@@ -31,11 +31,11 @@ it('a large warm request waits until another ends or shrinks, but a small one do
 })
 
 it('modules opened by a small warm request count against the memory budget', async () => {
-  const budget = new SyntaxBudget()
+  const budget = new ParsedHclMemoryBudget()
   const open = () =>
-    budget.run(request({}), signal, async () => {
+    budget.run(buildWarmJobRequest({}), signal, async () => {
       await setImmediate()
-      new SourceTree(filesInMemory(new Map())).retain(Array(600_000).fill({}))
+      new SourceTree(createInMemoryFiles(new Map())).retain(Array(600_000).fill({}))
     })
   const large = start(budget)
   await expect(open()).rejects.toMatchObject({ code: 'OVERLOADED' })

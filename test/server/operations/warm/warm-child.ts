@@ -3,12 +3,12 @@
  * Prints `job ID`, then `decided N` as items finish, and finally `ended STATE`.
  */
 import { silentLog } from '../../../../src/base/log.ts'
-import { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
-import { openWarmHost } from './warm-host.ts'
+import { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import { openDiskWarmFixture } from './warm-host.ts'
 
 const [directory = '', request] = process.argv.slice(2)
-const host = await openWarmHost(directory, silentLog())
-const started = request && (await host.jobs.start(host.warm.kind, WarmRequest.parse(JSON.parse(request))))
+const host = await openDiskWarmFixture(directory, silentLog())
+const started = request && (await host.jobs.start(host.warm.kind, WarmJobRequest.parse(JSON.parse(request))))
 const { id } = started || host.jobs.list({ limit: 1 }).items[0] || { id: 'none' }
 process.stdout.write(`job ${id}\n`)
 for await (const { event, data } of host.jobs.events(id, new AbortController().signal)) {

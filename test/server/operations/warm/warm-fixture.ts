@@ -1,47 +1,60 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { ClientWork } from '../../../../src/server/mirror/client-work.ts'
-import { CachedModules } from '../../../../src/server/mirror/modules/cached-modules.ts'
-import { ModuleArchives } from '../../../../src/server/mirror/modules/module-archives.ts'
+import { ClientFetchTracker } from '../../../../src/server/mirror/client-work.ts'
+import { ModuleStore } from '../../../../src/server/mirror/modules/cached-modules.ts'
+import { ModuleArchiveCache } from '../../../../src/server/mirror/modules/module-archives.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
-import { ModuleFetches } from '../../../../src/server/mirror/modules/module-fetch.ts'
-import { ModuleLists } from '../../../../src/server/mirror/modules/module-lists.ts'
+import { ModuleFetcher } from '../../../../src/server/mirror/modules/module-fetch.ts'
+import { ModuleVersionLists } from '../../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../../src/server/mirror/modules/module-recorder.ts'
-import { Modules } from '../../../../src/server/mirror/modules/modules.ts'
-import { SINGLE_MIRROR } from '../../../../src/server/mirror/single-mirror.ts'
-import type { View } from '../../../../src/server/mirror/view.ts'
-import type { Job, JobItem } from '../../../../src/server/operations/jobs/job.ts'
-import { Jobs } from '../../../../src/server/operations/jobs/jobs.ts'
-import { Warm } from '../../../../src/server/operations/warm/warm.ts'
-import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
-import type { ModuleTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
+import { ModuleService } from '../../../../src/server/mirror/modules/modules.ts'
+import { NO_OP_FLEET } from '../../../../src/server/mirror/single-mirror.ts'
+import type { CallerView } from '../../../../src/server/mirror/view.ts'
+import type { ReadonlyJob, ReadonlyJobItem } from '../../../../src/server/operations/jobs/job.ts'
+import { JobScheduler } from '../../../../src/server/operations/jobs/jobs.ts'
+import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
+import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import type { ModuleFileTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
 import type {
+  ProviderReleaseQuery,
   ProviderUpstream,
-  ReleaseQuery,
   UpstreamRequest,
 } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../../src/terraform/protocol/module-address.ts'
-import type { ModuleLocation } from '../../../../src/terraform/protocol/module-location.ts'
-import { parseRemoteSource } from '../../../../src/terraform/protocol/module-source.ts'
+import type { ModuleDownloadLocation } from '../../../../src/terraform/protocol/module-location.ts'
+import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
-import { createParts, freshness, type PartsOptions, sourcesOf } from '../../mirror/parts-fixture.ts'
-import { type Publication, providerNotFound, ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
+import {
+  createProviderTestParts,
+  createUpstreamAvailability,
+  type ProviderTestOptions,
+  testFreshness,
+} from '../../mirror/parts-fixture.ts'
+import {
+  providerNotFoundError,
+  ScriptedProviderUpstream,
+  type ScriptedReleaseOptions,
+} from '../../mirror/scripted-upstream.ts'
 import { MemoryMetadataCache } from '../../store/memory/memory-metadata-cache.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
-import { ended } from '../jobs/jobs-fixture.ts'
+import { waitForJobEnd } from '../jobs/jobs-fixture.ts'
 
 const HOST = 'registry.example.test'
 
 /** An upstream for any number of providers. */
-export class ManyProviders implements ProviderUpstream {
-  readonly #providers = new Map<string, ScriptedUpstream>()
+export class InMemoryProviderRegistry implements ProviderUpstream {
+  readonly #providers = new Map<string, ScriptedProviderUpstream>()
 
   /** `provider` is a full address, or `acme/widget` for the default test host. */
-  async publish(provider: string, version: string, publication: Publication = {}): Promise<ScriptedUpstream> {
+  async publish(
+    provider: string,
+    version: string,
+    publication: ScriptedReleaseOptions = {},
+  ): Promise<ScriptedProviderUpstream> {
     const name = provider.split('/').length === 2 ? `${HOST}/${provider}` : provider
-    const upstream = this.#providers.get(name) ?? new ScriptedUpstream()
+    const upstream = this.#providers.get(name) ?? new ScriptedProviderUpstream()
     this.#providers.set(name, upstream)
     const bytes = (platform: string): Buffer => Buffer.from(`${name} ${version} ${platform}`)
     await upstream.publish(version, { bytes, ...publication, link: `?of=${name}` })
@@ -65,7 +78,7 @@ export class ManyProviders implements ProviderUpstream {
     return await this.#of(address).details(address, spelling)
   }
 
-  async release(query: ReleaseQuery, request: UpstreamRequest) {
+  async release(query: ProviderReleaseQuery, request: UpstreamRequest) {
     return await this.#of(query.address).release(query, request)
   }
 
@@ -75,15 +88,15 @@ export class ManyProviders implements ProviderUpstream {
     return await upstream.openArchive(published, request)
   }
 
-  #of(address: ProviderAddress): ScriptedUpstream {
+  #of(address: ProviderAddress): ScriptedProviderUpstream {
     const upstream = this.#providers.get(formatProviderAddress(address))
-    if (upstream === undefined) throw providerNotFound(address)
+    if (upstream === undefined) throw providerNotFoundError(address)
     return upstream
   }
 }
 
 /** An upstream for any number of modules. Each version is a set of files by path. */
-export class ManyModules implements ModuleUpstream {
+export class InMemoryModuleRegistry implements ModuleUpstream {
   readonly requests: string[] = []
   readonly #modules = new Map<string, Map<string, Record<string, string>>>()
 
@@ -103,12 +116,12 @@ export class ManyModules implements ModuleUpstream {
     return { versions: listed, problems: [] }
   }
 
-  async locate(address: ModuleAddress, spelling: string): Promise<ModuleLocation> {
-    const source = parseRemoteSource(`https://files.example.test/${formatModuleAddress(address)}/${spelling}.zip`)
+  async locate(address: ModuleAddress, spelling: string): Promise<ModuleDownloadLocation> {
+    const source = parseRemoteModuleSource(`https://files.example.test/${formatModuleAddress(address)}/${spelling}.zip`)
     return { source, withOriginToken: false, isArchive: true }
   }
 
-  async open({ source }: ModuleLocation): Promise<ModuleTree> {
+  async open({ source }: ModuleDownloadLocation): Promise<ModuleFileTree> {
     const [, ...parts] = source.url.pathname.replace(/\.zip$/, '').split('/')
     const version = parts.pop() ?? ''
     this.requests.push(`files ${parts.join('/')} ${version}`)
@@ -139,10 +152,10 @@ function moduleFile(text: string) {
   return { size: bytes.length, executable: false, read }
 }
 
-export interface WarmOptions extends Pick<PartsOptions, 'hasher' | 'records' | 'blobs'> {
+export interface WarmFixtureOptions extends Pick<ProviderTestOptions, 'hasher' | 'records' | 'blobs'> {
   readonly sealed?: boolean
   readonly planLimitMs?: number
-  readonly view?: View
+  readonly view?: CallerView
   readonly isOwnHost?: (host: string) => boolean
   /** Simulates the eviction of an item after it was fetched. */
   readonly isGone?: (name: string) => boolean
@@ -150,24 +163,24 @@ export interface WarmOptions extends Pick<PartsOptions, 'hasher' | 'records' | '
 }
 
 /** Builds an in-memory warmer, with upstreams to which tests publish providers and modules. */
-export function createWarm(options: WarmOptions = {}) {
-  const providersUpstream = new ManyProviders()
-  const modulesUpstream = new ManyModules()
+export function createWarmFixture(options: WarmFixtureOptions = {}) {
+  const providersUpstream = new InMemoryProviderRegistry()
+  const modulesUpstream = new InMemoryModuleRegistry()
   const { sealed = false, view = { id: 'test', allowsOrigin: (host) => host === HOST } } = options
-  const parts = createParts({ ...options, upstreamFor: () => (sealed ? undefined : providersUpstream) })
+  const parts = createProviderTestParts({ ...options, upstreamFor: () => (sealed ? undefined : providersUpstream) })
   const { records, blobs, providers, log, lines, clock, shutdown } = parts
   const { now } = clock
-  const moduleStore = new CachedModules(parts)
+  const moduleStore = new ModuleStore(parts)
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
-  const single = { sources: sourcesOf(upstreamFor), fleet: SINGLE_MIRROR.modules }
-  const lists = new ModuleLists({
+  const single = { sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
+  const lists = new ModuleVersionLists({
     ...single,
-    fleet: SINGLE_MIRROR.moduleVersions,
+    fleet: NO_OP_FLEET.moduleVersions,
     moduleStore,
     upstreamFor,
     cache,
-    freshness: () => freshness,
+    freshness: () => testFreshness,
     shutdown: shutdown.signal,
     now,
     log,
@@ -175,11 +188,11 @@ export function createWarm(options: WarmOptions = {}) {
   const observer = { verificationEnded: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
   const common = { moduleStore, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
   const recorder = new ModuleRecorder({ ...single, ...common, holds: parts.holds })
-  const fetches = new ModuleFetches({ ...single, ...common, recorder })
-  const archives = new ModuleArchives({ ...single, ...common, fetches, freshness: () => freshness })
-  const modules = new Modules({ ...single, lists, archives, usage: { touch: () => undefined } })
+  const fetches = new ModuleFetcher({ ...single, ...common, recorder })
+  const archives = new ModuleArchiveCache({ ...single, ...common, fetches, freshness: () => testFreshness })
+  const modules = new ModuleService({ ...single, lists, archives, usage: { touch: () => undefined } })
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
-  const warm = new Warm({
+  const warm = new CacheWarmer({
     sources: { isSealed: () => sealed, canFetch: () => !sealed },
     ...{ providers, modules, view, log, now },
     ...(options.isOwnHost && { isOwnHost: options.isOwnHost }),
@@ -192,7 +205,7 @@ export function createWarm(options: WarmOptions = {}) {
     defaultOrigin: parseHostname(HOST),
   })
   const store = options.store ?? new MemoryStateStore()
-  const jobs = new Jobs({ store, clientWork: new ClientWork(), now, log })
+  const jobs = new JobScheduler({ store, clientWork: new ClientFetchTracker(), now, log })
   jobs.register(warm.kind)
   return {
     providersUpstream,
@@ -210,10 +223,10 @@ export function createWarm(options: WarmOptions = {}) {
   }
 }
 
-export type WarmParts = ReturnType<typeof createWarm>
+export type WarmFixture = ReturnType<typeof createWarmFixture>
 
 /** Fills in the defaults, as the admin API does. */
-export function request(parts: Partial<WarmRequest>): WarmRequest {
+export function buildWarmJobRequest(parts: Partial<WarmJobRequest>): WarmJobRequest {
   return {
     ...{ providers: [], modules: [], lockFiles: [], configuration: {}, platforms: [], followModules: true },
     ...parts,
@@ -221,18 +234,18 @@ export function request(parts: Partial<WarmRequest>): WarmRequest {
 }
 
 /** Runs a job to its end, and returns the outcome of each item. */
-export async function warmed(
-  { jobs, warm }: WarmParts,
-  parts: Partial<WarmRequest>,
-): Promise<{ job: Job; items: readonly JobItem[]; outcomes: Record<string, string> }> {
-  const { id } = await jobs.start(warm.kind, request(parts))
-  const job = await ended(jobs, id)
+export async function runWarmJob(
+  { jobs, warm }: WarmFixture,
+  parts: Partial<WarmJobRequest>,
+): Promise<{ job: ReadonlyJob; items: readonly ReadonlyJobItem[]; outcomes: Record<string, string> }> {
+  const { id } = await jobs.start(warm.kind, buildWarmJobRequest(parts))
+  const job = await waitForJobEnd(jobs, id)
   const { items } = await jobs.items(id, { limit: 100_000 })
   return { job, items, outcomes: Object.fromEntries(items.map(({ item, outcome }) => [item, String(outcome)])) }
 }
 
 /** The outcome of each item of a dry run. */
-export async function planned({ warm }: WarmParts, parts: Partial<WarmRequest>) {
-  const plan = await warm.plan(request(parts), AbortSignal.timeout(20_000))
+export async function runWarmDryRun({ warm }: WarmFixture, parts: Partial<WarmJobRequest>) {
+  const plan = await warm.plan(buildWarmJobRequest(parts), AbortSignal.timeout(20_000))
   return { plan, outcomes: Object.fromEntries(plan.items.map(({ item, outcome }) => [item, outcome])) }
 }

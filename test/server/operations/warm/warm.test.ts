@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { isHere } from '../../../../src/server/operations/jobs/job-items.ts'
-import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
-import { failureOf, freshness } from '../../mirror/parts-fixture.ts'
-import { hang, outage, PLATFORMS } from '../../mirror/scripted-upstream.ts'
-import { ended } from '../jobs/jobs-fixture.ts'
-import { createWarm, planned, request, type WarmParts, warmed } from './warm-fixture.ts'
+import { isJobItemSuccessful } from '../../../../src/server/operations/jobs/job-items.ts'
+import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import { captureRejection, testFreshness } from '../../mirror/parts-fixture.ts'
+import { DEFAULT_TEST_PLATFORMS, hangUntilAborted, originUnreachableError } from '../../mirror/scripted-upstream.ts'
+import { waitForJobEnd } from '../jobs/jobs-fixture.ts'
+import { buildWarmJobRequest, createWarmFixture, runWarmDryRun, runWarmJob, type WarmFixture } from './warm-fixture.ts'
 
 const HOST = 'registry.example.test'
 const linux = 'linux_amd64'
@@ -14,8 +14,8 @@ function short(outcomes: Record<string, string>): Record<string, string> {
   return Object.fromEntries(Object.entries(outcomes).map(([item, outcome]) => [item.replace(`${HOST}/`, ''), outcome]))
 }
 
-async function withWidgets(...versions: string[]): Promise<WarmParts> {
-  const parts = createWarm()
+async function withWidgets(...versions: string[]): Promise<WarmFixture> {
+  const parts = createWarmFixture()
   for (const version of versions) await parts.providersUpstream.publish('acme/widget', version)
   return parts
 }
@@ -48,7 +48,7 @@ describe('warming providers', () => {
     ['3.0.0-rc.1', '3.0.0-rc.1'],
   ])('resolves %s to the version that Terraform would choose, %s', async (version, chosen) => {
     const parts = await withWidgets('1.2.0', '1.5.0', '2.1.0', '3.0.0-rc.1')
-    const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
+    const { outcomes } = await runWarmJob(parts, { providers: [{ source: 'acme/widget', version }] })
     expect(short(outcomes)).toEqual({ [`acme/widget ${chosen} ${linux}`]: 'done' })
   })
 
@@ -56,17 +56,17 @@ describe('warming providers', () => {
     'warming %s finds a new release even while the cached version list is fresh',
     async (version) => {
       const parts = await withWidgets('1.0.0')
-      await warmed(parts, { providers: [{ source: 'acme/widget', version: 'latest' }] })
+      await runWarmJob(parts, { providers: [{ source: 'acme/widget', version: 'latest' }] })
       await parts.providersUpstream.publish('acme/widget', '1.1.0')
       parts.clock.advance(1)
-      const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
+      const { outcomes } = await runWarmJob(parts, { providers: [{ source: 'acme/widget', version }] })
       expect(short(outcomes)).toEqual({ [`acme/widget 1.1.0 ${linux}`]: 'done' })
     },
   )
 
   it('per-provider platforms override those of the request, and * means all published platforms', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
-    const { outcomes } = await warmed(parts, {
+    const { outcomes } = await runWarmJob(parts, {
       providers: [
         { source: 'acme/widget', version: '1.0.0' },
         { source: `${HOST}/acme/widget`, version: '2.0.0', platforms: ['darwin_arm64'] },
@@ -77,7 +77,7 @@ describe('warming providers', () => {
     expect(short(outcomes)).toEqual({
       'acme/widget 1.0.0 linux_arm64': 'done',
       'acme/widget 2.0.0 darwin_arm64': 'done',
-      ...Object.fromEntries(PLATFORMS.map((platform) => [`acme/widget 3.0.0 ${platform}`, 'done'])),
+      ...Object.fromEntries(DEFAULT_TEST_PLATFORMS.map((platform) => [`acme/widget 3.0.0 ${platform}`, 'done'])),
     })
   })
 
@@ -85,10 +85,10 @@ describe('warming providers', () => {
     const parts = await withWidgets('1.0.0')
     const wanted = { source: 'acme/widget', version: 'latest' }
     const providers = [wanted, wanted, { ...wanted, version: '1.0.0' }, { ...wanted, version: '~> 1.0' }]
-    const first = await warmed(parts, { providers })
+    const first = await runWarmJob(parts, { providers })
     expect(first.job.progress).toMatchObject({ done: 1, total: 1, bytes: first.items[0]?.bytes })
     expect(first.items[0]?.bytes).toBeGreaterThan(10)
-    const { outcomes, job } = await warmed(parts, { providers })
+    const { outcomes, job } = await runWarmJob(parts, { providers })
     expect(short(outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'held' })
     expect(job.progress).toMatchObject({ bytes: 0, totalBytes: null })
     expect(parts.providersUpstream.archiveRequestCount).toBe(1)
@@ -96,10 +96,10 @@ describe('warming providers', () => {
 
   it('fails a package that is evicted before the job ends, and names the size limit', async () => {
     const first = `${HOST}/acme/widget 1.0.0 ${linux}`
-    const parts = createWarm({ isGone: (name) => name === first })
+    const parts = createWarmFixture({ isGone: (name) => name === first })
     for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
     const providers = ['1.0.0', '2.0.0'].map((version) => ({ source: 'acme/widget', version }))
-    const { outcomes, job } = await warmed(parts, { providers })
+    const { outcomes, job } = await runWarmJob(parts, { providers })
     expect(short(outcomes)).toEqual({
       [`acme/widget 1.0.0 ${linux}`]: 'failed',
       [`acme/widget 2.0.0 ${linux}`]: 'done',
@@ -107,14 +107,14 @@ describe('warming providers', () => {
     expect(job.outcomes).toMatchObject({ done: 1, failed: 1 })
     const { items } = await parts.jobs.items(job.id, { limit: 10, outcome: 'failed' })
     expect(items[0]?.reason).toContain('archives.maxSize')
-    expect((await parts.jobs.itemsOf(job.id)).filter(isHere).map(({ item }) => item)).toEqual([
+    expect((await parts.jobs.itemsOf(job.id)).filter(isJobItemSuccessful).map(({ item }) => item)).toEqual([
       `${HOST}/acme/widget 2.0.0 ${linux}`,
     ])
   })
 
   it('reports a missing provider, version or platform as notPublished, and names the newest version', async () => {
     const parts = await withWidgets('1.0.0')
-    const { items } = await warmed(parts, {
+    const { items } = await runWarmJob(parts, {
       providers: [
         { source: 'acme/widget', version: '~> 9.0' },
         { source: 'acme/nothing', version: 'latest' },
@@ -140,8 +140,8 @@ describe('warming providers', () => {
   it('fails an unreachable provider with its reason, and still fetches the others', async () => {
     const parts = await withWidgets('1.0.0')
     const broken = await parts.providersUpstream.publish('acme/broken', '1.0.0')
-    broken.beforeArchive = () => Promise.reject(outage())
-    const { job, outcomes, items } = await warmed(parts, {
+    broken.beforeArchive = () => Promise.reject(originUnreachableError())
+    const { job, outcomes, items } = await runWarmJob(parts, {
       providers: ['acme/broken', 'acme/widget'].map((source) => ({ source, version: 'latest' })),
     })
     expect(job.state).toBe('done')
@@ -153,18 +153,18 @@ describe('warming providers', () => {
   })
 
   it('reports a range resolved from a stale version list as not covered, but not an exact version', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     const upstream = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const providers = ['~> 1.0', '1.0.0'].map((version) => ({ source: 'acme/widget', version }))
-    await warmed(parts, { providers })
-    parts.clock.advance(freshness.freshForMs + 1)
-    upstream.beforeVersions = () => Promise.reject(outage())
-    const { job } = await warmed(parts, { providers })
+    await runWarmJob(parts, { providers })
+    parts.clock.advance(testFreshness.freshForMs + 1)
+    upstream.beforeVersions = () => Promise.reject(originUnreachableError())
+    const { job } = await runWarmJob(parts, { providers })
     expect(job.coverage?.notCovered).toMatchObject([{ reason: expect.stringMatching(/~> 1\.0: .*outdated: no route/) }])
   })
 
   it('rejects items from origins that are not allowed, without contacting them', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     await parts.providersUpstream.publish('hidden.example.test/acme/widget', '1.0.0')
     const wanted = {
       providers: [{ source: 'hidden.example.test/acme/widget', version: 'latest' }],
@@ -176,18 +176,18 @@ describe('warming providers', () => {
       'hidden.example.test/acme/net/aws 1.0.0': 'refused',
       [`hidden.example.test/acme/widget 1.0.0 ${linux}`]: 'refused',
     }
-    const { outcomes, items } = await warmed(parts, wanted)
+    const { outcomes, items } = await runWarmJob(parts, wanted)
     expect(outcomes).toEqual(names)
     expect(items[0]).toMatchObject({ code: 'ORIGIN_NOT_ALLOWED' })
-    expect((await planned(parts, wanted)).outcomes).toEqual(names)
+    expect((await runWarmDryRun(parts, wanted)).outcomes).toEqual(names)
     expect([...parts.providersUpstream.requests, ...parts.modulesUpstream.requests]).toEqual([])
   })
 
   it('warming a sealed mirror finds cached items, and rejects the rest with NOT_CACHED', async () => {
     const online = await withWidgets('1.0.0', '2.0.0')
-    await warmed(online, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
+    await runWarmJob(online, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
     const { records, blobs } = online
-    const sealed = createWarm({ sealed: true, records, blobs })
+    const sealed = createWarmFixture({ sealed: true, records, blobs })
     const wanted = {
       providers: ['1.0.0', '2.0.0', 'latest'].map((version) => ({ source: 'acme/widget', version })),
       modules: [{ source: 'acme/net/aws', version: 'latest' }],
@@ -199,10 +199,10 @@ describe('warming providers', () => {
       [`acme/widget 2.0.0 ${linux}`]: 'refused',
       [`acme/widget 1.0.0 ${linux}`]: 'held',
     }
-    const { outcomes, items } = await warmed(sealed, wanted)
+    const { outcomes, items } = await runWarmJob(sealed, wanted)
     expect(short(outcomes)).toEqual(expected)
     expect(items.map(({ code }) => code).filter((code) => code !== undefined)).toEqual(Array(3).fill('NOT_CACHED'))
-    expect(short((await planned(sealed, wanted)).outcomes)).toEqual(expected)
+    expect(short((await runWarmDryRun(sealed, wanted)).outcomes)).toEqual(expected)
   })
 })
 
@@ -219,7 +219,7 @@ describe('warming modules', () => {
     })
     modulesUpstream.publish('acme/b/aws', '2.0.0', { 'main.tf': '' })
     const wanted = { modules: [{ source: 'acme/a/aws', version: 'latest' }] }
-    const { outcomes } = await warmed(parts, wanted)
+    const { outcomes } = await runWarmJob(parts, wanted)
     const all = {
       'acme/a/aws 1.0.0': 'done',
       'acme/b/aws 1.1.0': 'done',
@@ -227,7 +227,7 @@ describe('warming modules', () => {
       [`acme/gadget 1.0.0 ${linux}`]: 'done',
     }
     expect(short(outcomes)).toEqual(all)
-    const alone = await warmed(parts, { ...wanted, followModules: false })
+    const alone = await runWarmJob(parts, { ...wanted, followModules: false })
     expect(short(alone.outcomes)).toEqual({ 'acme/a/aws 1.0.0': 'held' })
   })
 
@@ -241,9 +241,9 @@ describe('warming modules', () => {
       'modules/sub/main.tf': requires({ 'acme/gadget': undefined }),
       'examples/all/main.tf': requires({ 'acme/unused': undefined }),
     })
-    const called = await warmed(parts, { modules: [{ source: 'acme/net/aws//modules/sub', version: '1.0.0' }] })
+    const called = await runWarmJob(parts, { modules: [{ source: 'acme/net/aws//modules/sub', version: '1.0.0' }] })
     expect(short(called.outcomes)).toEqual({ 'acme/net/aws 1.0.0': 'done', [`acme/gadget 1.0.0 ${linux}`]: 'done' })
-    const whole = await warmed(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
+    const whole = await runWarmJob(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
     expect(short(whole.outcomes)).toEqual({
       'acme/net/aws 1.0.0': 'held',
       [`acme/gadget 1.0.0 ${linux}`]: 'held',
@@ -258,12 +258,12 @@ describe('warming modules', () => {
       'main.tf': requires({ 'acme/widget': '>= 1.0' }) + calls({ [`${HOST}/acme/low/aws`]: undefined }),
     })
     modulesUpstream.publish('acme/low/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '< 3' }) })
-    const agreed = await warmed(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
+    const agreed = await runWarmJob(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
     expect(short(agreed.outcomes)).toMatchObject({ [`acme/widget 2.0.0 ${linux}`]: 'done' })
     modulesUpstream.publish('acme/apart/aws', '1.0.0', {
       'main.tf': requires({ 'acme/widget': '>= 3' }) + calls({ [`${HOST}/acme/low/aws`]: undefined }),
     })
-    const apart = await warmed(parts, { modules: [{ source: 'acme/apart/aws', version: '1.0.0' }] })
+    const apart = await runWarmJob(parts, { modules: [{ source: 'acme/apart/aws', version: '1.0.0' }] })
     expect(short(apart.outcomes)).toMatchObject({
       [`acme/widget 3.0.0 ${linux}`]: 'done',
       [`acme/widget 2.0.0 ${linux}`]: 'held',
@@ -271,14 +271,14 @@ describe('warming modules', () => {
   })
 
   it('reports calls to unserved git sources as not mirrored, without their credentials', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', {
       'main.tf': calls({
         'git::https://user:secret@git.example.test/a.git?ref=v1': undefined,
         'github.com/acme/b': undefined,
       }),
     })
-    const { items } = await warmed(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
+    const { items } = await runWarmJob(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
     const refused = items.filter(({ outcome }) => outcome === 'refused')
     expect(refused.map(({ item }) => item).sort()).toEqual(['git::https://git.example.test/a.git', 'github.com/acme/b'])
     for (const { reason } of refused) expect(reason).toMatch(/^not mirrored: /)
@@ -286,21 +286,23 @@ describe('warming modules', () => {
   })
 
   it('follows module calls at most ten levels deep', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     for (let n = 1; n <= 12; n++) {
       parts.modulesUpstream.publish(`acme/deep${n}/aws`, '1.0.0', {
         'main.tf': calls({ [`${HOST}/acme/deep${n + 1}/aws`]: '1.0.0' }),
       })
     }
-    const { outcomes, job } = await warmed(parts, { modules: [{ source: 'acme/deep1/aws', version: '1.0.0' }] })
+    const { outcomes, job } = await runWarmJob(parts, { modules: [{ source: 'acme/deep1/aws', version: '1.0.0' }] })
     expect(job.outcomes).toMatchObject({ done: 10, refused: 1 })
     expect(short(outcomes)['acme/deep11/aws 1.0.0']).toBe('refused')
   })
 
   it('caches a module whose requested subdirectory is missing, and fails that subdirectory', async () => {
-    const parts = createWarm()
+    const parts = createWarmFixture()
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': '' })
-    const { outcomes } = await warmed(parts, { modules: [{ source: 'acme/net/aws//modules/none', version: '1.0.0' }] })
+    const { outcomes } = await runWarmJob(parts, {
+      modules: [{ source: 'acme/net/aws//modules/none', version: '1.0.0' }],
+    })
     expect(short(outcomes)).toEqual({ 'acme/net/aws 1.0.0': 'done', 'acme/net/aws 1.0.0 //modules/none': 'failed' })
   })
 })
@@ -310,7 +312,7 @@ describe('warming a configuration', () => {
     const parts = await withWidgets('1.0.0', '1.5.0', '2.0.0')
     await parts.providersUpstream.publish('acme/gadget', '1.0.0')
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '!= 1.5.0' }) })
-    const { outcomes } = await warmed(parts, {
+    const { outcomes } = await runWarmJob(parts, {
       configuration: {
         'main.tf':
           requires({ 'acme/widget': '>= 1.0' }) + calls({ './modules/near': undefined, './modules/far': undefined }),
@@ -331,7 +333,7 @@ describe('warming a configuration', () => {
 
   it('follows nested local modules outside the root directory', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
-    const { outcomes } = await warmed(parts, {
+    const { outcomes } = await runWarmJob(parts, {
       configuration: {
         'main.tf': calls({ '../../modules/near': undefined }),
         '../../modules/near/main.tf': calls({ '../far': undefined }),
@@ -343,7 +345,7 @@ describe('warming a configuration', () => {
 
   it('fails a provider with contradictory constraints, and shows the constraints', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
-    const { items } = await warmed(parts, {
+    const { items } = await runWarmJob(parts, {
       configuration: {
         'main.tf': requires({ 'acme/widget': '~> 1.0' }) + calls({ './sub': undefined }),
         'sub/main.tf': requires({ 'acme/widget': '~> 2.0' }),
@@ -355,12 +357,15 @@ describe('warming a configuration', () => {
   it('uses the locked version of a provider if it satisfies the constraints', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     const lockFiles = [`provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n`]
-    const kept = await warmed(parts, {
+    const kept = await runWarmJob(parts, {
       configuration: { 'main.tf': requires({ 'acme/widget': undefined }) },
       lockFiles,
     })
     expect(short(kept.outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'done' })
-    const moved = await warmed(parts, { configuration: { 'main.tf': requires({ 'acme/widget': '> 1' }) }, lockFiles })
+    const moved = await runWarmJob(parts, {
+      configuration: { 'main.tf': requires({ 'acme/widget': '> 1' }) },
+      lockFiles,
+    })
     expect(short(moved.outcomes)).toEqual({
       [`acme/widget 1.0.0 ${linux}`]: 'held',
       [`acme/widget 2.0.0 ${linux}`]: 'done',
@@ -372,7 +377,7 @@ describe('warming a configuration', () => {
       terraform: { required_providers: { widget: { source: 'acme/widget' } } },
       module: { net: { source: 'acme/net/aws' } },
     }
-    const { items } = await warmed(await withWidgets('1.0.0'), {
+    const { items } = await runWarmJob(await withWidgets('1.0.0'), {
       configuration: { 'main.tf.json': JSON.stringify(files) },
     })
     expect(items.map(({ item, code }) => [item, code]).toSorted()).toEqual([
@@ -381,7 +386,7 @@ describe('warming a configuration', () => {
     ])
   })
 
-  it.each<[string, Partial<WarmRequest>]>([
+  it.each<[string, Partial<WarmJobRequest>]>([
     ['the request names OpenTofu', { client: 'tofu' }],
     ['the root has a .tofu file', { configuration: { 'extra.tofu': '' } }],
     ['a local module has a .tofu file', { configuration: { 'sub/more.tofu': '' } }],
@@ -391,7 +396,7 @@ describe('warming a configuration', () => {
     ],
   ])('uses the OpenTofu registry for a root and its modules if %s', async (_, sign) => {
     const tofu = 'registry.opentofu.org'
-    const parts = createWarm({ view: { id: 'tofu', allowsOrigin: () => true } })
+    const parts = createWarmFixture({ view: { id: 'tofu', allowsOrigin: () => true } })
     for (const type of ['widget', 'gadget', 'other']) {
       for (const host of [tofu, 'registry.terraform.io'])
         await parts.providersUpstream.publish(`${host}/acme/${type}`, '1.0.0')
@@ -405,14 +410,14 @@ describe('warming a configuration', () => {
       'sub/main.tf': '',
       ...sign.configuration,
     }
-    const { outcomes } = await warmed(parts, { ...sign, configuration })
+    const { outcomes } = await runWarmJob(parts, { ...sign, configuration })
     expect(outcomes).toMatchObject({
       [`${tofu}/acme/widget 1.0.0 ${linux}`]: 'done',
       [`${tofu}/acme/gadget 1.0.0 ${linux}`]: 'done',
     })
     expect(Object.keys(outcomes).filter((item) => item.startsWith('registry.terraform.io'))).toEqual([])
     // The same modules, called by Terraform.
-    const { outcomes: others } = await warmed(parts, { client: 'terraform', configuration })
+    const { outcomes: others } = await runWarmJob(parts, { client: 'terraform', configuration })
     expect(others).toMatchObject({
       [`registry.terraform.io/acme/widget 1.0.0 ${linux}`]: 'done',
       [`registry.terraform.io/acme/gadget 1.0.0 ${linux}`]: 'done',
@@ -422,7 +427,7 @@ describe('warming a configuration', () => {
   it('each root uses its own lock file, and an invalid root does not stop the others', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
     const lock = `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n`
-    const { items, outcomes } = await warmed(parts, {
+    const { items, outcomes } = await runWarmJob(parts, {
       configuration: {
         'prod/main.tf': calls({ '../shared': undefined }),
         'prod/.terraform.lock.hcl': lock,
@@ -441,8 +446,8 @@ describe('warming a configuration', () => {
   })
 
   it('reports local modules that are missing from the request, and unmirrored git sources', async () => {
-    const parts = createWarm()
-    const { items } = await warmed(parts, {
+    const parts = createWarmFixture()
+    const { items } = await runWarmJob(parts, {
       configuration: { 'main.tf': calls({ '../shared': undefined, 'git@git.example.test:acme/net.git': undefined }) },
     })
     expect(items.toSorted((a, b) => b.item.localeCompare(a.item))).toMatchObject([
@@ -457,9 +462,9 @@ describe('warming a configuration', () => {
 })
 
 it('a provider without a host comes from the registry of the client that is named', async () => {
-  const parts = createWarm({ view: { id: 'tofu', allowsOrigin: () => true } })
+  const parts = createWarmFixture({ view: { id: 'tofu', allowsOrigin: () => true } })
   await parts.providersUpstream.publish('registry.opentofu.org/acme/widget', '1.0.0')
-  const { outcomes } = await warmed(parts, {
+  const { outcomes } = await runWarmJob(parts, {
     providers: [{ source: 'acme/widget', version: 'latest' }],
     client: 'tofu',
   })
@@ -467,8 +472,8 @@ it('a provider without a host comes from the registry of the client that is name
 })
 
 it('a dry run ends at its time limit, and says what it has not looked up', async () => {
-  const parts = createWarm({ planLimitMs: 0 })
-  const { plan } = await planned(parts, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
+  const parts = createWarmFixture({ planLimitMs: 0 })
+  const { plan } = await runWarmDryRun(parts, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
   const item = `${HOST}/acme/widget 1.0.0`
   expect(plan.items).toEqual([{ item, outcome: 'failed', reason: expect.stringContaining('time limit') }])
   expect(parts.providersUpstream.requests).toEqual([])
@@ -484,21 +489,21 @@ describe('warming a lock file', () => {
   }
 
   it('fetches exactly the locked versions, and accepts an archive by its zh: or h1: hash', async () => {
-    const parts = createWarm({ hasher })
+    const parts = createWarmFixture({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     await parts.providersUpstream.publish('acme/widget', '2.0.0')
     const zip = `zh:${widget.digest('1.0.0', linux)}`
     for (const hashes of [[zip], [`zh:${'0'.repeat(64)}`, zip], [h1]]) {
-      const { outcomes } = await warmed(parts, { lockFiles: [lock('1.0.0', ...hashes)] })
+      const { outcomes } = await runWarmJob(parts, { lockFiles: [lock('1.0.0', ...hashes)] })
       expect(Object.values(outcomes)).toEqual([hashes[0] === zip && hashes.length === 1 ? 'done' : 'held'])
     }
   })
 
   it('fails an archive that does not match a lock file, and shows the hashes of both', async () => {
-    const parts = createWarm({ hasher })
+    const parts = createWarmFixture({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const [zip, other] = [`zh:${widget.digest('1.0.0', linux)}`, `h1:${'B'.repeat(43)}=`]
-    const { items } = await warmed(parts, {
+    const { items } = await runWarmJob(parts, {
       lockFiles: [lock('1.0.0', zip), lock('1.0.0', other, `zh:${'0'.repeat(64)}`)],
     })
     expect(items).toMatchObject([
@@ -508,20 +513,20 @@ describe('warming a lock file', () => {
   })
 
   it('caches the archive if the lock file only lacks its platform, and suggests providers lock', async () => {
-    const parts = createWarm({ hasher })
+    const parts = createWarmFixture({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const [other, darwin] = [`h1:${'B'.repeat(43)}=`, `zh:${widget.digest('1.0.0', 'darwin_arm64')}`]
     // As Terraform and OpenTofu write it through a network mirror.
     for (const hashes of [[other], [other, darwin]]) {
       const lockFiles = [lock('1.0.0', ...hashes)]
-      const { job } = await warmed(parts, { lockFiles })
+      const { job } = await runWarmJob(parts, { lockFiles })
       const gap = {
         file: '.terraform.lock.hcl',
         line: 1,
         remedy: expect.stringContaining(`providers lock -platform=${linux}`),
       }
       expect(job).toMatchObject({ outcomes: { failed: 0 }, coverage: { notCovered: [gap] } })
-      expect((await planned(parts, { lockFiles })).plan).toMatchObject({
+      expect((await runWarmDryRun(parts, { lockFiles })).plan).toMatchObject({
         items: [{ outcome: 'held' }],
         coverage: job.coverage,
       })
@@ -529,21 +534,21 @@ describe('warming a lock file', () => {
   })
 
   it('reports a mismatch if a locked hash cannot belong to any published file', async () => {
-    const parts = createWarm({ hasher })
+    const parts = createWarmFixture({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const replaced = lock('1.0.0', `zh:${widget.digest('1.0.0', 'darwin_arm64')}`, `zh:${'0'.repeat(64)}`)
-    expect((await warmed(parts, { lockFiles: [replaced] })).items).toMatchObject([{ code: 'CHECKSUM_MISMATCH' }])
-    const { items } = await warmed(parts, { lockFiles: [lock('1.0.0', `h1:${'B'.repeat(43)}=`)], platforms: ['*'] })
-    expect(items.map(({ code }) => code)).toEqual(PLATFORMS.map(() => 'CHECKSUM_MISMATCH'))
+    expect((await runWarmJob(parts, { lockFiles: [replaced] })).items).toMatchObject([{ code: 'CHECKSUM_MISMATCH' }])
+    const { items } = await runWarmJob(parts, { lockFiles: [lock('1.0.0', `h1:${'B'.repeat(43)}=`)], platforms: ['*'] })
+    expect(items.map(({ code }) => code)).toEqual(DEFAULT_TEST_PLATFORMS.map(() => 'CHECKSUM_MISMATCH'))
   })
 
   it('rejects an invalid lock file with file, line and reason before creating a job', async () => {
-    const { jobs, warm } = createWarm()
+    const { jobs, warm } = createWarmFixture()
     const started = jobs.start(
       warm.kind,
-      request({ lockFiles: [lock('1.0.0', 'x:'), 'provider "a" {\n  version = 1\n}'] }),
+      buildWarmJobRequest({ lockFiles: [lock('1.0.0', 'x:'), 'provider "a" {\n  version = 1\n}'] }),
     )
-    expect(await failureOf(started)).toMatchObject({
+    expect(await captureRejection(started)).toMatchObject({
       code: 'CONFIGURATION_FILE_INVALID',
       fields: { file: 'lock file 2', line: expect.any(Number), reason: expect.any(String) },
     })
@@ -553,9 +558,9 @@ describe('warming a lock file', () => {
 
 describe('warm request validation', () => {
   it('rejects the whole request, and lists every invalid address, constraint and platform', async () => {
-    const { warm } = createWarm()
+    const { warm } = createWarmFixture()
     const plan = warm.plan(
-      request({
+      buildWarmJobRequest({
         providers: [
           { source: 'acme', version: 'latest' },
           { source: 'acme/widget', version: 'newest' },
@@ -566,7 +571,7 @@ describe('warm request validation', () => {
       }),
       AbortSignal.timeout(20_000),
     )
-    const failure = await failureOf(plan)
+    const failure = await captureRejection(plan)
     expect(failure).toMatchObject({ code: 'REQUEST_INVALID' })
     const { problems } = failure.fields as { problems: string[] }
     expect(problems.map((problem) => problem.split(':')[0])).toEqual([
@@ -585,8 +590,10 @@ describe('warm request validation', () => {
     [{ '../..': '' }, 'REQUEST_INVALID'],
     [{ '/etc/main.tf': '' }, 'REQUEST_INVALID'],
   ])('rejects the configuration %j with %s', async (configuration, code) => {
-    const { warm } = createWarm()
-    expect(await failureOf(warm.plan(request({ configuration }), AbortSignal.timeout(20_000)))).toMatchObject({ code })
+    const { warm } = createWarmFixture()
+    expect(
+      await captureRejection(warm.plan(buildWarmJobRequest({ configuration }), AbortSignal.timeout(20_000))),
+    ).toMatchObject({ code })
   })
 })
 
@@ -595,13 +602,13 @@ describe('a dry run', () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '2.0.0' }) })
     parts.modulesUpstream.publish('acme/new/aws', '1.0.0', { 'main.tf': '' })
-    const first = await warmed(parts, {
+    const first = await runWarmJob(parts, {
       providers: [{ source: 'acme/widget', version: '1.0.0' }],
       modules: [{ source: 'acme/net/aws', version: '1.0.0' }],
       followModules: false,
     })
     const requestsBefore = parts.providersUpstream.archiveRequestCount
-    const { plan } = await planned(parts, {
+    const { plan } = await runWarmDryRun(parts, {
       providers: [
         { source: 'acme/widget', version: '1.0.0' },
         { source: 'acme/widget', version: '~> 9.0' },
@@ -636,11 +643,11 @@ describe('a dry run', () => {
     const parts = await withWidgets('1.0.0')
     const lock = (hash: string): string =>
       `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n  hashes = ["${hash}"]\n}\n`
-    const wrong = await planned(parts, { lockFiles: [lock(`zh:${'0'.repeat(64)}`)] })
+    const wrong = await runWarmDryRun(parts, { lockFiles: [lock(`zh:${'0'.repeat(64)}`)] })
     expect(wrong.plan.items).toMatchObject([
       { outcome: 'failed', reason: expect.stringContaining(`zh:${'0'.repeat(64)}`) },
     ])
-    const open = await planned(parts, { lockFiles: [lock(`h1:${'A'.repeat(43)}=`)] })
+    const open = await runWarmDryRun(parts, { lockFiles: [lock(`h1:${'A'.repeat(43)}=`)] })
     expect(open.plan.items).toMatchObject([{ outcome: 'fetch' }])
     expect(parts.providersUpstream.archiveRequestCount).toBe(0)
   })
@@ -648,7 +655,7 @@ describe('a dry run', () => {
 
 it('a resumed job does not refetch finished items, but still follows their dependencies', async () => {
   const first = await withWidgets()
-  const publish = async ({ providersUpstream, modulesUpstream }: WarmParts) => {
+  const publish = async ({ providersUpstream, modulesUpstream }: WarmFixture) => {
     modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': undefined }) })
     return [
       await providersUpstream.publish('acme/widget', '1.0.0'),
@@ -656,9 +663,9 @@ it('a resumed job does not refetch finished items, but still follows their depen
     ] as const
   }
   const [widget, broken] = await publish(first)
-  broken.beforeArchive = () => Promise.reject(outage())
-  widget.beforeArchive = (_, signal) => hang(signal)
-  const wanted = request({
+  broken.beforeArchive = () => Promise.reject(originUnreachableError())
+  widget.beforeArchive = (_, signal) => hangUntilAborted(signal)
+  const wanted = buildWarmJobRequest({
     modules: [{ source: 'acme/net/aws', version: 'latest' }],
     providers: [{ source: 'acme/broken', version: 'latest' }],
   })
@@ -669,10 +676,10 @@ it('a resumed job does not refetch finished items, but still follows their depen
   expect(first.jobs.get(id)).toMatchObject({ state: 'running', outcomes: { done: 1, failed: 1 } })
 
   const { store, records, blobs } = first
-  const second = createWarm({ store, records, blobs })
+  const second = createWarmFixture({ store, records, blobs })
   await publish(second)
   await second.jobs.resumeAll()
-  expect(await ended(second.jobs, id)).toMatchObject({ state: 'done', outcomes: { done: 2, failed: 1 } })
+  expect(await waitForJobEnd(second.jobs, id)).toMatchObject({ state: 'done', outcomes: { done: 2, failed: 1 } })
   expect(second.providersUpstream.archiveRequestCount).toBe(1)
   expect(second.modulesUpstream.requests.filter((each) => each.startsWith('files'))).toEqual([])
 })

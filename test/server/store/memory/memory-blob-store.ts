@@ -10,7 +10,7 @@ import type {
   IncomingBlob,
   OpenBlob,
 } from '../../../../src/server/store/blob-store.ts'
-import { sha256 } from '../../../../src/server/store/digest.ts'
+import { sha256Hex } from '../../../../src/server/store/digest.ts'
 
 interface StoredBlob {
   readonly bytes: Buffer
@@ -29,7 +29,7 @@ export class MemoryBlobStore implements BlobStore {
   }
 
   async put(bytes: Uint8Array): Promise<BlobStat> {
-    const digest = sha256(bytes)
+    const digest = sha256Hex(bytes)
     if (!this.#blobs.has(digest)) {
       this.#writes += 1
       const fingerprint = `${bytes.length}-${this.#writes}`

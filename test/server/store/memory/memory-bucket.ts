@@ -1,10 +1,10 @@
 import { hash } from 'node:crypto'
 import { Readable } from 'node:stream'
-import type { Bucket, ObjectStat } from '../../../../src/server/store/bucket/bucket.ts'
+import type { Bucket, BucketObjectStat } from '../../../../src/server/store/bucket/bucket.ts'
 
 /** A bucket in memory, for tests that must control the order of requests. It takes only small uploads. */
 export function createMemoryBucket(): Bucket {
-  const objects = new Map<string, ObjectStat & { body: Buffer }>()
+  const objects = new Map<string, BucketObjectStat & { body: Buffer }>()
   let time = 0
   const store = (name: string, body: Buffer): string => {
     const etag = hash('md5', body)

@@ -1,11 +1,11 @@
 import { MirrorError } from '../../../../src/base/errors.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
-import { assertJournalName, type StateStore } from '../../../../src/server/store/state-store.ts'
+import { assertJournalName, type InstanceStateStore } from '../../../../src/server/store/state-store.ts'
 import { MemoryRecordStore } from './memory-record-store.ts'
 
 /** State in memory, for tests. Entries are copied, as if they went through a file. */
-export class MemoryStateStore implements StateStore {
+export class MemoryStateStore implements InstanceStateStore {
   readonly records: RecordStore = new MemoryRecordStore()
   readonly #lines = new Map<string, string[]>()
 

@@ -3,10 +3,10 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createProxySelector } from '../../../../src/base/net/proxy.ts'
 import { AddressRefused } from '../../../../src/server/upstream/address-guard.ts'
-import { createDial, type DialOptions } from '../../../../src/server/upstream/git/dial.ts'
-import { createTrustedRoots } from '../../../../src/server/upstream/trusted-roots.ts'
-import { startProxy, startSocksProxy, type TestProxy } from '../../../fixtures/proxy-fixture.ts'
-import { testAuthority } from '../origin-fixture.ts'
+import { createSsrfSafeDialer, type TcpDialerOptions } from '../../../../src/server/upstream/git/dial.ts'
+import { createTlsTrustStore } from '../../../../src/server/upstream/trusted-roots.ts'
+import { startForwardProxy, startSocksProxy, type TestForwardProxy } from '../../../fixtures/proxy-fixture.ts'
+import { getSharedTestCa } from '../origin-fixture.ts'
 
 /** Speaks first, as ssh servers do, and then echoes. */
 const server = createServer((socket) => {
@@ -21,13 +21,13 @@ afterAll(() => void server.close())
 
 const TARGET = new URL('https://git.example.test:2222/a.git')
 
-async function dial(proxyUrl: string, options: Partial<DialOptions> = {}, url = TARGET): Promise<Socket> {
-  const connect = createDial({
+async function dial(proxyUrl: string, options: Partial<TcpDialerOptions> = {}, url = TARGET): Promise<Socket> {
+  const connect = createSsrfSafeDialer({
     hostname: 'registry.example.test',
     address: undefined,
     allowPrivateAddresses: false,
     proxies: createProxySelector({ httpsProxy: proxyUrl, noProxy: '' }),
-    roots: createTrustedRoots([(await testAuthority()).caPem], new Map()),
+    roots: createTlsTrustStore([(await getSharedTestCa()).caPem], new Map()),
     connectTimeoutMs: 5_000,
     ...options,
   })
@@ -44,8 +44,8 @@ async function expectEcho(socket: Socket): Promise<void> {
   expect(text).toBe('hello world')
 }
 
-const startTestProxy = (options: { tls?: boolean } = {}): Promise<TestProxy> =>
-  startProxy((server.address() as AddressInfo).port, options)
+const startTestProxy = (options: { tls?: boolean } = {}): Promise<TestForwardProxy> =>
+  startForwardProxy((server.address() as AddressInfo).port, options)
 
 describe('the TCP dialer for git', () => {
   it.each([
@@ -67,7 +67,7 @@ describe('the TCP dialer for git', () => {
 
   it('trusts an https proxy only if its certificate has its name and comes from a known CA', async () => {
     await using proxy = await startTestProxy({ tls: true })
-    const roots = createTrustedRoots([], new Map())
+    const roots = createTlsTrustStore([], new Map())
     await expect(dial(`https://localhost:${proxy.port}`, { roots })).rejects.toMatchObject({
       code: expect.stringMatching(/^(UNABLE_TO_|SELF_SIGNED_)/),
     })
@@ -92,7 +92,7 @@ describe('the TCP dialer for git', () => {
 
   it('connects directly without a proxy, and blocks private addresses unless they are allowed', async () => {
     const { port } = server.address() as AddressInfo
-    const options = { proxies: createProxySelector(undefined), roots: createTrustedRoots([], new Map()) }
+    const options = { proxies: createProxySelector(undefined), roots: createTlsTrustStore([], new Map()) }
     const url = new URL(`https://127.0.0.1:${port}/a.git`)
     await expectEcho(await dial('', { ...options, allowPrivateAddresses: true }, url))
     await expect(dial('', options, url)).rejects.toThrow(AddressRefused)

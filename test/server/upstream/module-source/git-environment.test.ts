@@ -3,12 +3,12 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { createTestCa } from '../../../fixtures/tls-fixture.ts'
 
 test('git trusts the CAs from SSL_CERT_FILE, the system and the configuration', async () => {
-  const [system, configured] = [await createTestAuthority(), await createTestAuthority()]
-  await using directory = await SourceFolder.create({
+  const [system, configured] = [await createTestCa(), await createTestCa()]
+  await using directory = await TempSourceDirectory.create({
     'system.pem': system.caPem,
     'work/configured.pem': configured.caPem,
   })

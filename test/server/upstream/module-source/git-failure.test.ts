@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest'
 import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
-import { firstComplaint, gitError } from '../../../../src/server/upstream/git/git-failure.ts'
+import { summarizeGitStderr, translateGitError } from '../../../../src/server/upstream/git/git-failure.ts'
 
 const REASON = 'server certificate verification failed'
 const STDERR = `fatal: unable to access 'https://git.test/a/b/?secret': ${REASON}. CAfile: /tmp/work/ca.pem CRLfile: none`
 
 test("the error for a git host's untrusted certificate names the caFile setting, and no temporary path", () => {
-  expect(gitError(new GitFailed(STDERR), new URL('https://git.test/a/b'), undefined)).toMatchObject({
+  expect(translateGitError(new GitFailed(STDERR), new URL('https://git.test/a/b'), undefined)).toMatchObject({
     code: 'UPSTREAM_TLS',
     message: expect.stringMatching(`trusted: ${REASON} \\(https://git.test/a/b\\).* hosts.git.test.caFile`),
   })
 })
 
 test("a quoted URL in git's stderr is redacted", () => {
-  expect(firstComplaint(STDERR)).toContain("access '(URL)': server")
+  expect(summarizeGitStderr(STDERR)).toContain("access '(URL)': server")
 })

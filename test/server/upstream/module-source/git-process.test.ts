@@ -2,12 +2,12 @@ import { getPriority } from 'node:os'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { runGit } from '../../../../src/server/upstream/git/git-command.ts'
-import { startGit } from '../../../../src/server/upstream/git/git-process.ts'
-import { isRunning } from '../../../fixtures/processes.ts'
+import { startGitProcess } from '../../../../src/server/upstream/git/git-process.ts'
+import { isProcessRunning } from '../../../fixtures/processes.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
-import { CONTEXT, ENDLESS, readPids, script } from './git-script.ts'
+import { gitArgsForShellScript, HANGING_GIT_ARGS, NO_REPOSITORY_GIT_CONTEXT, readGitProcessIds } from './git-script.ts'
 
-const OPTIONS = { ...CONTEXT, signal: new AbortController().signal }
+const OPTIONS = { ...NO_REPOSITORY_GIT_CONTEXT, signal: new AbortController().signal }
 
 describe.runIf(hasPrograms('git'))('a git subprocess', () => {
   test('loses no input or output when many git processes start concurrently', async () => {
@@ -24,7 +24,7 @@ describe.runIf(hasPrograms('git'))('a git subprocess', () => {
   })
 
   test('keeps its output readable after git has exited', async () => {
-    await using git = await startGit(script('echo out; echo err >&2; exit 3'), OPTIONS)
+    await using git = await startGitProcess(gitArgsForShellScript('echo out; echo err >&2; exit 3'), OPTIONS)
     expect(await git.exit).toMatchObject({ code: 3, stderr: 'err\n' })
     expect(await text(git.output)).toBe('out\n')
   })
@@ -35,46 +35,49 @@ describe.runIf(hasPrograms('git'))('a git subprocess', () => {
   })
 
   test("inherits neither the server's environment variables nor the launcher's IPC channel", async () => {
-    const seen = String(await runGit(script('env; test -e /proc/$$/fd/3 || echo no channel'), OPTIONS))
+    const seen = String(await runGit(gitArgsForShellScript('env; test -e /proc/$$/fd/3 || echo no channel'), OPTIONS))
     expect(seen).not.toMatch(/^(?:NODE_|VITEST|HOME=)/m)
     expect(seen).toContain('no channel\n')
   })
 
   test('runs at a lower CPU priority than the server', async () => {
-    expect(Number(await runGit(script('nice'), OPTIONS))).toBe(Math.min(getPriority() + 10, 19))
+    expect(Number(await runGit(gitArgsForShellScript('nice'), OPTIONS))).toBe(Math.min(getPriority() + 10, 19))
   })
 
   test('is killed with its child processes when the abort signal fires', async () => {
     const controller = new AbortController()
-    await using git = await startGit(ENDLESS, { ...CONTEXT, signal: controller.signal })
-    const pids = await readPids(git.output)
+    await using git = await startGitProcess(HANGING_GIT_ARGS, {
+      ...NO_REPOSITORY_GIT_CONTEXT,
+      signal: controller.signal,
+    })
+    const pids = await readGitProcessIds(git.output)
     controller.abort(new Error('stop'))
     await expect(git.output.next()).rejects.toThrow('stop')
     await expect(git.exit).rejects.toThrow('stop')
-    await expect.poll(() => [pids.git, pids.child].filter(isRunning)).toEqual([])
+    await expect.poll(() => [pids.git, pids.child].filter(isProcessRunning)).toEqual([])
   })
 
   test('is aborted by a signal that fires while git is starting', async () => {
     const controller = new AbortController()
-    const running = runGit(ENDLESS, { ...CONTEXT, signal: controller.signal })
+    const running = runGit(HANGING_GIT_ARGS, { ...NO_REPOSITORY_GIT_CONTEXT, signal: controller.signal })
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')
   })
 
   test('is no longer running once it has been disposed of', async () => {
-    const git = await startGit(ENDLESS, OPTIONS)
-    const pids = await readPids(git.output)
+    const git = await startGitProcess(HANGING_GIT_ARGS, OPTIONS)
+    const pids = await readGitProcessIds(git.output)
     await git[Symbol.asyncDispose]()
-    expect(isRunning(pids.git)).toBe(false)
+    expect(isProcessRunning(pids.git)).toBe(false)
   })
 
   test('leaves no child process behind when git exits', async () => {
-    const pid = Number(await runGit(script('sleep 600 & echo $!'), OPTIONS))
-    await expect.poll(() => isRunning(pid)).toBe(false)
+    const pid = Number(await runGit(gitArgsForShellScript('sleep 600 & echo $!'), OPTIONS))
+    await expect.poll(() => isProcessRunning(pid)).toBe(false)
   })
 
   test('fails with GIT_UNAVAILABLE, not a repository error, if the system kills git', async () => {
-    await expect(runGit(script('kill -9 $PPID'), OPTIONS)).rejects.toMatchObject({
+    await expect(runGit(gitArgsForShellScript('kill -9 $PPID'), OPTIONS)).rejects.toMatchObject({
       code: 'GIT_UNAVAILABLE',
       message: expect.stringContaining('it was killed (SIGKILL)'),
     })

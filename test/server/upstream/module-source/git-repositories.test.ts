@@ -2,28 +2,28 @@ import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import { DiskWorkspaces } from '../../../../src/server/store/disk/workspaces.ts'
-import { GitRepositories } from '../../../../src/server/upstream/git/git-repositories.ts'
-import type { ModuleTree } from '../../../../src/server/upstream/module-upstream.ts'
-import { type GitSource, parseRemoteSource } from '../../../../src/terraform/protocol/module-source.ts'
+import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
+import { GitFetcher } from '../../../../src/server/upstream/git/git-repositories.ts'
+import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
+import { type GitModuleSource, parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { findPrograms } from '../../../clients.ts'
-import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
-import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
 
 const LIMITS = { downloadBytes: 10_000_000, unpackedBytes: 10_000_000, files: 100 }
 
 const [git = 'git'] = findPrograms('git')
 
-let work: SourceFolder
-let repository: GitRepository
+let work: TempSourceDirectory
+let repository: TestGitRepository
 let first: string
 let second: string
 
 beforeAll(async () => {
-  work = await SourceFolder.create()
+  work = await TempSourceDirectory.create()
   await mkdir(join(work.path, 'tmp'))
-  repository = await GitRepository.create()
+  repository = await TestGitRepository.create()
   first = await repository.commit(
     {
       'main.tf': '# one\n',
@@ -45,14 +45,14 @@ afterAll(async () => {
   await work[Symbol.asyncDispose]()
 })
 
-function createFetcher(more: Partial<ConstructorParameters<typeof GitRepositories>[0]> = {}): GitRepositories {
-  return new GitRepositories({
+function createFetcher(more: Partial<ConstructorParameters<typeof GitFetcher>[0]> = {}): GitFetcher {
+  return new GitFetcher({
     assertUrlAllowed: () => undefined,
     dial: () => Promise.reject(new Error('no network here')),
     credentials: new Map(),
     ca: [],
     userAgent: 'test',
-    workspaces: new DiskWorkspaces(join(work.path, 'tmp')),
+    workspaces: new DiskTempWorkspaceFactory(join(work.path, 'tmp')),
     limits: LIMITS,
     idleTimeoutMs: 60_000,
     retries: 0,
@@ -68,11 +68,11 @@ function createFetcher(more: Partial<ConstructorParameters<typeof GitRepositorie
   })
 }
 
-function open(location: string, more: Parameters<typeof createFetcher>[0] = {}): Promise<ModuleTree> {
-  return createFetcher(more).open(parseRemoteSource(location) as GitSource, AbortSignal.timeout(30_000))
+function open(location: string, more: Parameters<typeof createFetcher>[0] = {}): Promise<ModuleFileTree> {
+  return createFetcher(more).open(parseRemoteModuleSource(location) as GitModuleSource, AbortSignal.timeout(30_000))
 }
 
-async function contents(tree: ModuleTree): Promise<Record<string, string>> {
+async function contents(tree: ModuleFileTree): Promise<Record<string, string>> {
   const found: Record<string, string> = {}
   for (const [path, file] of tree.files) {
     let text = ''
@@ -129,7 +129,7 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   it('returns the current commit of a tag or branch, and undefined for a commit', async () => {
     const currentCommit = (query: string) =>
       createFetcher().currentCommit(
-        parseRemoteSource(repository.source(query)) as GitSource,
+        parseRemoteModuleSource(repository.source(query)) as GitModuleSource,
         AbortSignal.timeout(30_000),
       )
     expect(await currentCommit('?ref=v1.0.0')).toBe(first)
@@ -146,12 +146,12 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   })
 
   it('includes submodules, nested ones and those with relative URLs', async () => {
-    await using inner = await GitRepository.create()
+    await using inner = await TestGitRepository.create()
     await inner.commit({ 'inner.tf': '# inner\n' })
-    await using middle = await GitRepository.create()
+    await using middle = await TestGitRepository.create()
     middle.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${inner.path}`, 'deep')
     await middle.commit({ 'middle.tf': '# middle\n' })
-    await using outer = await GitRepository.create()
+    await using outer = await TestGitRepository.create()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${middle.path}`, 'sub/m')
     const relative = `../${middle.path.split('/').at(-1)}`
     outer.git('config', '--file', '.gitmodules', 'submodule.sub/m.url', relative)
@@ -167,7 +167,7 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   })
 
   it('accepts malformed dates and authors in old commits, but rejects a tree that contains .GIT', async () => {
-    await using odd = await GitRepository.create()
+    await using odd = await TestGitRepository.create()
     const tree = (await odd.commit({ 'main.tf': '# odd\n' })) && odd.git('rev-parse', 'HEAD^{tree}')
     const write = (type: string, body: string) => {
       const file = { object: body }
@@ -189,7 +189,7 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   })
 
   it('rejects a submodule without a URL, as Terraform does', async () => {
-    await using stray = await GitRepository.create()
+    await using stray = await TestGitRepository.create()
     await stray.directory.write({ 'main.tf': '# stray\n' })
     stray.git('update-index', '--add', '--cacheinfo', `160000,${first},nested`)
     stray.git('commit', '--quiet', '-m', 'stray')
@@ -215,7 +215,7 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
         code: 'MODULE_SOURCE_REFUSED',
         message: expect.stringContaining('`git` is not installed'),
       })
-      const onlyGit = await SourceFolder.create({ git: { link: git } })
+      const onlyGit = await TempSourceDirectory.create({ git: { link: git } })
       await using _onlyGit = onlyGit
       vi.stubEnv('PATH', onlyGit.path)
       const known = { sshKeyFile: import.meta.filename, knownHostsFile: import.meta.filename }
@@ -238,7 +238,10 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
 
   it('stops a fetch when the abort signal fires, and leaves no temporary files', async () => {
     const controller = new AbortController()
-    const running = createFetcher().open(parseRemoteSource(repository.source()) as GitSource, controller.signal)
+    const running = createFetcher().open(
+      parseRemoteModuleSource(repository.source()) as GitModuleSource,
+      controller.signal,
+    )
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')
     expect(await readdir(join(work.path, 'tmp'))).toEqual([])

@@ -2,26 +2,30 @@ import { createHash } from 'node:crypto'
 import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { DiskWorkspaces } from '../../../../src/server/store/disk/workspaces.ts'
+import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import type { OriginClient } from '../../../../src/server/upstream/http-client.ts'
-import { openHttpArchive } from '../../../../src/server/upstream/module-source/http-archive.ts'
-import type { ModuleTree } from '../../../../src/server/upstream/module-upstream.ts'
-import type { ArchivePiece } from '../../../../src/server/upstream/provider-upstream.ts'
-import { parseRemoteSource } from '../../../../src/terraform/protocol/module-source.ts'
-import { type Files, SourceFolder } from '../../../fixtures/archive-fixture.ts'
+import { openHttpModuleArchive } from '../../../../src/server/upstream/module-source/http-archive.ts'
+import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
+import type { ArchiveChunk } from '../../../../src/server/upstream/provider-upstream.ts'
+import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
+import { type FileTree, TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
 
 const LIMITS = { downloadBytes: 1_000_000, unpackedBytes: 10_000_000, files: 100 }
-const FILES: Files = { 'top/main.tf': '# main\n', 'top/sub/a.tf': '# a\n', 'top/sub/link.tf': { link: '../main.tf' } }
+const FILES: FileTree = {
+  'top/main.tf': '# main\n',
+  'top/sub/a.tf': '# a\n',
+  'top/sub/link.tf': { link: '../main.tf' },
+}
 
-let work: SourceFolder
+let work: TempSourceDirectory
 beforeEach(async () => {
-  work = await SourceFolder.create()
+  work = await TempSourceDirectory.create()
   await mkdir(join(work.path, 'tmp'))
 })
 afterEach(() => work[Symbol.asyncDispose]())
 
 /** A client that returns these chunks and records the requests. */
-function stubClient(chunks: readonly ArchivePiece[], requests: unknown[] = []): OriginClient {
+function stubClient(chunks: readonly ArchiveChunk[], requests: unknown[] = []): OriginClient {
   const stream = async function* () {
     yield* chunks
   }
@@ -35,15 +39,15 @@ function stubClient(chunks: readonly ArchivePiece[], requests: unknown[] = []): 
   }
 }
 
-function open(location: string, client: OriginClient, trusted = false): Promise<ModuleTree> {
-  const source = parseRemoteSource(location)
+function open(location: string, client: OriginClient, trusted = false): Promise<ModuleFileTree> {
+  const source = parseRemoteModuleSource(location)
   if (source.kind !== 'http-archive') throw new Error('not an archive')
-  const workspaces = new DiskWorkspaces(join(work.path, 'tmp'))
+  const workspaces = new DiskTempWorkspaceFactory(join(work.path, 'tmp'))
   const request = { signal: AbortSignal.timeout(30_000), hops: [], trusted }
-  return openHttpArchive(source, { client, workspaces, limits: LIMITS }, request)
+  return openHttpModuleArchive(source, { client, workspaces, limits: LIMITS }, request)
 }
 
-async function contents(tree: ModuleTree): Promise<Record<string, string>> {
+async function contents(tree: ModuleFileTree): Promise<Record<string, string>> {
   const found: Record<string, string> = {}
   for (const [path, file] of tree.files) {
     let text = ''
@@ -53,10 +57,10 @@ async function contents(tree: ModuleTree): Promise<Record<string, string>> {
   return found
 }
 
-const bytes = (chunk: Uint8Array): ArchivePiece => ({ kind: 'bytes', bytes: Buffer.from(chunk) })
+const bytes = (chunk: Uint8Array): ArchiveChunk => ({ kind: 'bytes', bytes: Buffer.from(chunk) })
 
-async function createArchive(files: Files): Promise<Buffer> {
-  await using directory = await SourceFolder.create(files)
+async function createArchive(files: FileTree): Promise<Buffer> {
+  await using directory = await TempSourceDirectory.create(files)
   return directory.run('tar', '-cz', 'top')
 }
 

@@ -2,10 +2,10 @@ import { spawn } from 'node:child_process'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { Launcher } from '../../../../src/server/upstream/git/launcher/launcher.ts'
-import { isRunning } from '../../../fixtures/processes.ts'
+import { GitProcessLauncher } from '../../../../src/server/upstream/git/launcher/launcher.ts'
+import { isProcessRunning } from '../../../fixtures/processes.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
-import { CONTEXT, ENDLESS, readPids } from './git-script.ts'
+import { HANGING_GIT_ARGS, NO_REPOSITORY_GIT_CONTEXT, readGitProcessIds } from './git-script.ts'
 
 const LIMITS = { idleMs: 1_000, replyMs: 100_000 }
 
@@ -17,19 +17,19 @@ afterEach(() => {
 /** A launcher with a running git. Its timeouts expire only when a test advances the time. */
 async function setUp() {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
-  const launcher = new Launcher(LIMITS)
-  const git = await launcher.start(ENDLESS, CONTEXT)
-  return { launcher, git, pids: await readPids(git.output) }
+  const launcher = new GitProcessLauncher(LIMITS)
+  const git = await launcher.start(HANGING_GIT_ARGS, NO_REPOSITORY_GIT_CONTEXT)
+  return { launcher, git, pids: await readGitProcessIds(git.output) }
 }
 
-async function expectToWork(launcher: Launcher): Promise<void> {
-  const git = await launcher.start(['version'], CONTEXT)
+async function expectToWork(launcher: GitProcessLauncher): Promise<void> {
+  const git = await launcher.start(['version'], NO_REPOSITORY_GIT_CONTEXT)
   expect([await text(git.output), (await git.exit).code]).toEqual([expect.stringMatching(/^git version/), 0])
 }
 
 async function expectToEnd(pids: Record<string, number>): Promise<void> {
   vi.useRealTimers()
-  await expect.poll(() => Object.values(pids).filter(isRunning)).toEqual([])
+  await expect.poll(() => Object.values(pids).filter(isProcessRunning)).toEqual([])
 }
 
 /** What `launcher-server.ts` prints. */
@@ -44,7 +44,7 @@ async function runServer<Seen>(fault: 'killed' | 'no-files'): Promise<Seen> {
 describe.runIf(hasPrograms('git'))('the git launcher process', () => {
   test('exits with all its git processes if the server is killed while a socket is being passed', async () => {
     const pids = await runServer<number[]>('killed')
-    await expect.poll(() => pids.filter(isRunning)).toEqual([])
+    await expect.poll(() => pids.filter(isProcessRunning)).toEqual([])
   })
 
   test('fails only the new git process if the server runs out of file descriptors', async () => {
@@ -77,7 +77,7 @@ describe.runIf(hasPrograms('git'))('the git launcher process', () => {
     const { launcher, git, pids } = await setUp()
     process.kill(pids.launcher, 'SIGSTOP')
     if (request === 'kill') git.kill()
-    const waiting = request === 'kill' ? git.exit : launcher.start(['version'], CONTEXT)
+    const waiting = request === 'kill' ? git.exit : launcher.start(['version'], NO_REPOSITORY_GIT_CONTEXT)
     vi.advanceTimersByTime(LIMITS.replyMs)
     await expect(waiting).rejects.toThrow('does not respond')
     await expectToEnd(pids)
@@ -86,7 +86,7 @@ describe.runIf(hasPrograms('git'))('the git launcher process', () => {
 
   test('keeps other git processes running if one cannot be started', async () => {
     const { launcher, git } = await setUp()
-    await expect(launcher.start(['\0'], CONTEXT)).rejects.toMatchObject({ code: 'GIT_UNAVAILABLE' })
+    await expect(launcher.start(['\0'], NO_REPOSITORY_GIT_CONTEXT)).rejects.toMatchObject({ code: 'GIT_UNAVAILABLE' })
     git.kill()
     expect(await git.exit).toMatchObject({ signal: 'SIGKILL' })
     vi.advanceTimersByTime(LIMITS.idleMs)
@@ -94,6 +94,6 @@ describe.runIf(hasPrograms('git'))('the git launcher process', () => {
 
   test("does not inherit the server's NODE_OPTIONS", async () => {
     vi.stubEnv('NODE_OPTIONS', '--require=/nonexistent')
-    await expectToWork(new Launcher(LIMITS))
+    await expectToWork(new GitProcessLauncher(LIMITS))
   })
 })

@@ -2,8 +2,8 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { Dial } from '../../../../src/server/upstream/git/dial.ts'
-import { TunnelProxy, type TunnelProxyOptions } from '../../../../src/server/upstream/git/tunnel-proxy.ts'
+import type { TcpDialer } from '../../../../src/server/upstream/git/dial.ts'
+import { GitEgressProxy, type GitEgressProxyOptions } from '../../../../src/server/upstream/git/tunnel-proxy.ts'
 
 /** Resets the connection on `reset`, ends it on `end`, and echoes everything else. */
 const server = createServer((socket) => {
@@ -19,14 +19,14 @@ beforeAll(async () => {
 })
 afterAll(() => void server.close())
 
-const dial: Dial = async () => {
+const dial: TcpDialer = async () => {
   const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')
   await once(socket, 'connect')
   return socket
 }
 
-function start(options: Partial<TunnelProxyOptions> = {}): Promise<TunnelProxy> {
-  return TunnelProxy.start({
+function start(options: Partial<GitEgressProxyOptions> = {}): Promise<GitEgressProxy> {
+  return GitEgressProxy.start({
     assertUrlAllowed: () => undefined,
     dial,
     maxBytes: 1_000,
@@ -37,7 +37,7 @@ function start(options: Partial<TunnelProxyOptions> = {}): Promise<TunnelProxy> 
 }
 
 /** Opens a tunnel, and returns the socket and the proxy's status. */
-async function tunnel(proxy: TunnelProxy, login = proxy.credentials): Promise<{ socket: Socket; status: string }> {
+async function tunnel(proxy: GitEgressProxy, login = proxy.credentials): Promise<{ socket: Socket; status: string }> {
   const socket = connect(proxy.port, '127.0.0.1')
   socket.on('error', () => undefined)
   const authorization = `Proxy-Authorization: Basic ${btoa(login)}`

@@ -1,13 +1,13 @@
 import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
-import { RecentResponses } from '../../../../src/server/upstream/repository/recent-responses.ts'
+import { UploadPackResponseCache } from '../../../../src/server/upstream/repository/recent-responses.ts'
 import type { UploadPackRequest } from '../../../../src/server/upstream/repository-copies.ts'
 
 const MIB = 'x'.repeat(1024 * 1024)
 
 /** Each run of git responds with its number, and then with `rest`. */
 function setUp(rest: (string | Error)[] = [], waitMs = 3_600_000) {
-  const cache = new RecentResponses(waitMs)
+  const cache = new UploadPackResponseCache(waitMs)
   const git = { starts: 0, pieces: 0, ends: 0 }
   async function* run(start: number): AsyncGenerator<Uint8Array> {
     try {

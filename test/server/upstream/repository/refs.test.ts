@@ -1,10 +1,14 @@
 import { expect, it } from 'vitest'
-import { compareRefs, parseRefs, releasesOf } from '../../../../src/server/upstream/repository/refs.ts'
+import {
+  getReleaseTags,
+  parseBranchesAndTags,
+  planGitRefChanges,
+} from '../../../../src/server/upstream/repository/refs.ts'
 
 const [A, B, C] = ['a', 'b', 'c'].map((digit) => digit.repeat(40))
 
 it('git ls-remote output is parsed into the default branch, branches and tags, ignoring other refs', () => {
-  const refs = parseRefs(
+  const refs = parseBranchesAndTags(
     [
       'ref: refs/heads/main\tHEAD',
       `${A}\tHEAD`,
@@ -21,23 +25,23 @@ it('git ls-remote output is parsed into the default branch, branches and tags, i
     ['v1.0.0', { object: B, commit: C }],
     ['latest', { object: A, commit: A }],
   ])
-  expect([...releasesOf(refs)]).toEqual([['v1.0.0', C]])
+  expect([...getReleaseTags(refs)]).toEqual([['v1.0.0', C]])
 })
 
 it('an update follows branches and moving tags, but keeps release tags at their first commits', () => {
   const refs = (lines: Record<string, string | undefined>) =>
-    parseRefs(
+    parseBranchesAndTags(
       Object.entries(lines)
         .map(([name, id]) => `${id} refs/${name}`)
         .join('\n'),
     )
   const cached = refs({ 'heads/main': A, 'heads/gone': A, 'tags/v1.0.0': A, 'tags/v1': A, 'tags/2026-01-05': A })
   const offered = refs({ 'heads/main': B, 'tags/v1.0.0': B, 'tags/v1': B, 'tags/2026-01-05': A, 'tags/v1.1.0': C })
-  expect(compareRefs(cached, offered, releasesOf(cached))).toEqual({
+  expect(planGitRefChanges(cached, offered, getReleaseTags(cached))).toEqual({
     updated: new Map(Object.entries({ 'refs/heads/main': B, 'refs/tags/v1': B, 'refs/tags/v1.1.0': C })),
     deleted: ['refs/heads/gone'],
     missing: new Map(),
   })
-  const { updated, missing } = compareRefs(refs({}), offered, releasesOf(cached))
+  const { updated, missing } = planGitRefChanges(refs({}), offered, getReleaseTags(cached))
   expect([updated.has('refs/tags/v1.0.0'), [...missing]]).toEqual([false, [['v1.0.0', A]]])
 })

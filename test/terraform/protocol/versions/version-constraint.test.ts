@@ -8,18 +8,23 @@ import { assertVersion, compareVersions, type Version } from '../../../../src/te
 import {
   ANY_VERSION,
   formatVersionConstraint,
-  intersect,
-  lowestMatching,
-  newestMatching,
+  intersectConstraints,
+  lowestPossibleVersion,
+  newestMatchingVersion,
   parseModuleVersionConstraint,
   parseVersionConstraint,
-  satisfies,
+  satisfiesConstraint,
 } from '../../../../src/terraform/protocol/versions/version-constraint.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
-import { zipArchive } from '../../../fixtures/origin/provider-archive.ts'
-import { fileReply, readAll } from '../../../fixtures/origin/reply.ts'
-import { CURRENT_PLATFORM, createWorkspace, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
-import { cpuMs, outcome, thrownBy } from '../only-mirror-errors.ts'
+import { createZipArchive } from '../../../fixtures/origin/provider-archive.ts'
+import { fileReply, readReplyBody } from '../../../fixtures/origin/reply.ts'
+import {
+  CURRENT_PLATFORM,
+  createWorkspace,
+  formatHostBlock,
+  terraformAvailable,
+} from '../../../fixtures/terraform-cli.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../only-mirror-errors.ts'
 
 const VERSIONS = [
   ...['0.9.0', '1.0.0', '1.0.1', '1.1.0', '1.2.3-rc.1', '1.2.3', '1.2.4+build.1', '1.2.10', '1.3.0-beta1', '1.10.0'],
@@ -102,8 +107,8 @@ describe('parseVersionConstraint', () => {
   it.each<Choice>(CHOICES)('resolves the constraint %j to %s, as terraform does', (text, chosen, written) => {
     for (const parse of [parseVersionConstraint, parseModuleVersionConstraint]) {
       const constraint = parse(text)
-      expect(newestMatching(VERSIONS, constraint)).toBe(chosen)
-      expect(newestMatching(VERSIONS.toReversed(), constraint)).toBe(chosen)
+      expect(newestMatchingVersion(VERSIONS, constraint)).toBe(chosen)
+      expect(newestMatchingVersion(VERSIONS.toReversed(), constraint)).toBe(chosen)
       if (written !== undefined) expect(formatVersionConstraint(constraint)).toBe(written)
     }
   })
@@ -111,32 +116,32 @@ describe('parseVersionConstraint', () => {
   it.each<DifferentChoice>(DIFFERENT_CHOICES)(
     'resolves %j for providers to %s and for modules to %s',
     (text, provider, module) => {
-      expect(newestMatching(VERSIONS, parseVersionConstraint(text))).toBe(provider)
-      expect(newestMatching(VERSIONS, parseModuleVersionConstraint(text))).toBe(module)
+      expect(newestMatchingVersion(VERSIONS, parseVersionConstraint(text))).toBe(provider)
+      expect(newestMatchingVersion(VERSIONS, parseModuleVersionConstraint(text))).toBe(module)
     },
   )
 
   it.each(REJECTED)('rejects the constraint %j, as terraform does', (text) => {
-    expect(thrownBy(() => parseVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
-    expect(thrownBy(() => parseModuleVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
+    expect(catchMirrorError(() => parseVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
+    expect(catchMirrorError(() => parseModuleVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
   })
 
   it.each(['v1.2.3', '>= v1.0', '=  1.0', '>=\t1.2.3'])('accepts the constraint %j only for modules', (text) => {
-    expect(thrownBy(() => parseVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
-    expect(newestMatching(VERSIONS, parseModuleVersionConstraint(text))).toBeDefined()
+    expect(catchMirrorError(() => parseVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
+    expect(newestMatchingVersion(VERSIONS, parseModuleVersionConstraint(text))).toBeDefined()
   })
 
   it('accepts a version with more than three numbers only for modules', () => {
-    expect(thrownBy(() => parseVersionConstraint('1.2.3.4')).code).toBe('CONSTRAINT_INVALID')
+    expect(catchMirrorError(() => parseVersionConstraint('1.2.3.4')).code).toBe('CONSTRAINT_INVALID')
     expect(formatVersionConstraint(parseModuleVersionConstraint('~>1.2.3.4'))).toBe('~> 1.2.3.4')
   })
 
   it('names the invalid part of a constraint, and suggests the right operator', () => {
-    expect(thrownBy(() => parseVersionConstraint('>= 1.0, => 2.0')).message).toBe(
+    expect(catchMirrorError(() => parseVersionConstraint('>= 1.0, => 2.0')).message).toBe(
       'not a version constraint: ">= 1.0, => 2.0": "=>" is not an operator; did you mean ">="? (part 2 of 2)',
     )
-    expect(thrownBy(() => parseVersionConstraint('>= v1')).message).toContain('must not begin with v')
-    expect(thrownBy(() => parseVersionConstraint('>= 1,')).message).toContain('a part is empty (part 2 of 2)')
+    expect(catchMirrorError(() => parseVersionConstraint('>= v1')).message).toContain('must not begin with v')
+    expect(catchMirrorError(() => parseVersionConstraint('>= 1,')).message).toContain('a part is empty (part 2 of 2)')
   })
 
   it('throws only CONSTRAINT_INVALID, and a valid constraint survives formatting and parsing', () => {
@@ -166,14 +171,15 @@ describe('parseVersionConstraint', () => {
     )
     fc.assert(
       fc.property(text, fc.constantFrom(parseVersionConstraint, parseModuleVersionConstraint), (input, parse) => {
-        const parsed = outcome(() => parse(input))
+        const parsed = resultOrMirrorError(() => parse(input))
         if (isMirrorError(parsed)) {
           expect(parsed.code).toBe('CONSTRAINT_INVALID')
           return
         }
         const printed = formatVersionConstraint(parsed)
         expect(formatVersionConstraint(parse(printed))).toBe(printed)
-        for (const version of VERSIONS) expect(satisfies(version, parse(printed))).toBe(satisfies(version, parsed))
+        for (const version of VERSIONS)
+          expect(satisfiesConstraint(version, parse(printed))).toBe(satisfiesConstraint(version, parsed))
       }),
       { numRuns: 3000 },
     )
@@ -183,13 +189,14 @@ describe('parseVersionConstraint', () => {
     const texts = ['~', '1', '1.', '>= 1,', ' ', '-', '\t', '1.0.0-a.', '1.0.0+', ',', 'v'].map((part) =>
       part.repeat(1_000_000 / part.length),
     )
-    for (const text of texts) expect(cpuMs(() => outcome(() => parseVersionConstraint(text)))).toBeLessThan(1_000)
+    for (const text of texts)
+      expect(measureCpuMs(() => resultOrMirrorError(() => parseVersionConstraint(text)))).toBeLessThan(1_000)
     for (const text of texts.map((each) => each.slice(0, 2_048))) {
-      expect(cpuMs(() => outcome(() => parseModuleVersionConstraint(text)))).toBeLessThan(1_000)
+      expect(measureCpuMs(() => resultOrMirrorError(() => parseModuleVersionConstraint(text)))).toBeLessThan(1_000)
     }
     const long = parseVersionConstraint(Array.from({ length: 250 }, (_, n) => `!=1.${n}`).join())
     const many = Array.from({ length: 5_000 }, (_, n) => assertVersion(`1.${n}.0`))
-    expect(cpuMs(() => newestMatching(many, long))).toBeLessThan(4_000)
+    expect(measureCpuMs(() => newestMatchingVersion(many, long))).toBeLessThan(4_000)
   })
 })
 
@@ -234,18 +241,18 @@ describe('satisfiesConstraint', () => {
         const exact = terms.some((each) => ['', '='].includes(each[0]) && naiveTerm(candidate, each))
         const allowed = !candidate.includes('-') || exact
         const expected = allowed && terms.every((each) => naiveTerm(candidate, each))
-        expect(satisfies(candidate, parseVersionConstraint(terms.map(write).join(', ')))).toBe(expected)
+        expect(satisfiesConstraint(candidate, parseVersionConstraint(terms.map(write).join(', ')))).toBe(expected)
       }),
       { numRuns: 5000 },
     )
   })
 
   it('matches every release and no pre-release if there is no constraint', () => {
-    expect(VERSIONS.filter((each) => satisfies(each, ANY_VERSION))).toEqual(
+    expect(VERSIONS.filter((each) => satisfiesConstraint(each, ANY_VERSION))).toEqual(
       VERSIONS.filter((each) => !each.includes('-')),
     )
     expect(formatVersionConstraint(ANY_VERSION)).toBe('')
-    expect(newestMatching([], ANY_VERSION)).toBeUndefined()
+    expect(newestMatchingVersion([], ANY_VERSION)).toBeUndefined()
   })
 })
 
@@ -254,8 +261,10 @@ describe('intersectConstraints', () => {
     fc.assert(
       fc.property(constraintText, constraintText, release, (a, b, candidate) => {
         const [left, right] = [parseVersionConstraint(a), parseVersionConstraint(b)]
-        const both = intersect(left, right)
-        expect(satisfies(candidate, both)).toBe(satisfies(candidate, left) && satisfies(candidate, right))
+        const both = intersectConstraints(left, right)
+        expect(satisfiesConstraint(candidate, both)).toBe(
+          satisfiesConstraint(candidate, left) && satisfiesConstraint(candidate, right),
+        )
         expect(formatVersionConstraint(both)).toBe(formatVersionConstraint(parseVersionConstraint(`${a}, ${b}`)))
       }),
       { numRuns: 2000 },
@@ -263,10 +272,10 @@ describe('intersectConstraints', () => {
   })
 
   it('matches a pre-release that one constraint names exactly and the other has in its range', () => {
-    const both = intersect(parseVersionConstraint('2.0.0-beta.1'), parseVersionConstraint('>= 1.0'))
-    expect(newestMatching(VERSIONS, both)).toBe('2.0.0-beta.1')
-    expect(intersect(both, both)).toEqual(both)
-    expect(satisfies(assertVersion('1.0.0'), intersect(ANY_VERSION, ANY_VERSION))).toBe(true)
+    const both = intersectConstraints(parseVersionConstraint('2.0.0-beta.1'), parseVersionConstraint('>= 1.0'))
+    expect(newestMatchingVersion(VERSIONS, both)).toBe('2.0.0-beta.1')
+    expect(intersectConstraints(both, both)).toEqual(both)
+    expect(satisfiesConstraint(assertVersion('1.0.0'), intersectConstraints(ANY_VERSION, ANY_VERSION))).toBe(true)
   })
 })
 
@@ -275,8 +284,8 @@ describe('newestMatchingVersion', () => {
     fc.assert(
       fc.property(fc.array(version, { maxLength: 8 }), constraintText, (versions, text) => {
         const constraint = parseVersionConstraint(text)
-        const matching = versions.filter((each) => satisfies(each, constraint)).sort(compareVersions)
-        expect(newestMatching(versions, constraint)).toBe(matching.at(-1))
+        const matching = versions.filter((each) => satisfiesConstraint(each, constraint)).sort(compareVersions)
+        expect(newestMatchingVersion(versions, constraint)).toBe(matching.at(-1))
       }),
     )
   })
@@ -294,8 +303,8 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
     await using terraform = await createWorkspace({ providers, cliConfig: '' })
     const mirror = join(terraform.dir, '../mirror')
     for (const { name } of chosen) {
-      const { body } = await zipArchive({ [`terraform-provider-${name}`]: Buffer.from('a provider') })
-      const archive = await readAll(body)
+      const { body } = await createZipArchive({ [`terraform-provider-${name}`]: Buffer.from('a provider') })
+      const archive = await readReplyBody(body)
       const directory = join(mirror, 'registry.terraform.io/acme', name)
       await mkdir(directory, { recursive: true })
       for (const each of VERSIONS) {
@@ -318,7 +327,7 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
   it('terraform chooses the same module versions for the test constraints', async () => {
     await using origin = await startOrigin()
     const [host = ''] = origin.hosts
-    const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# nothing\n') })
+    const { body, sha256 } = await createZipArchive({ 'main.tf': Buffer.from('# nothing\n') })
     origin.page(host, '/files/module.zip', fileReply(body, sha256))
     for (const each of VERSIONS) {
       origin.publishModule({ module: 'acme/net/aws', version: each, location: '/files/module.zip' })
@@ -331,7 +340,7 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
     })
     await using terraform = await createWorkspace({
       providers: {},
-      cliConfig: hostConfig(host, origin.services()),
+      cliConfig: formatHostBlock(host, origin.services()),
       caPem: origin.caPem,
     })
     await writeFile(join(terraform.dir, 'main.tf'), calls.join(''))
@@ -346,7 +355,10 @@ it('lowestPossibleVersion is at or below every version that satisfies the constr
   fc.assert(
     fc.property(constraintText, (text) => {
       const constraint = parseVersionConstraint(text)
-      const [lowest, found] = [lowestMatching(constraint), all.find((each) => satisfies(each, constraint))]
+      const [lowest, found] = [
+        lowestPossibleVersion(constraint),
+        all.find((each) => satisfiesConstraint(each, constraint)),
+      ]
       if (found !== undefined) expect(lowest && compareVersions(lowest, found)).toBeLessThanOrEqual(0)
     }),
   )

@@ -8,7 +8,7 @@ import {
   parseVersion,
   sortByVersion,
 } from '../../../../src/terraform/protocol/versions/version.ts'
-import { cpuMs, outcome, thrownBy } from '../only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../only-mirror-errors.ts'
 
 const identifier = fc.oneof(fc.nat({ max: 300 }).map(String), fc.stringMatching(/^[a-z-][0-9a-zA-Z-]{0,3}$/))
 const version = fc
@@ -61,7 +61,7 @@ describe('parseVersion', () => {
     'a'.repeat(200),
   ])('rejects the invalid version %j', (text) => {
     expect(parseVersion(text)).toBeUndefined()
-    expect(thrownBy(() => assertVersion(text)).code).toBe('INVALID_ADDRESS')
+    expect(catchMirrorError(() => assertVersion(text)).code).toBe('INVALID_ADDRESS')
   })
 
   it('parses versions idempotently, and agrees with assertVersion on any text', () => {
@@ -70,7 +70,7 @@ describe('parseVersion', () => {
       fc.property(text, (input) => {
         const parsed = parseVersion(input)
         if (parsed !== undefined) expect(parseVersion(parsed)).toBe(parsed)
-        const asserted = outcome(() => assertVersion(input))
+        const asserted = resultOrMirrorError(() => assertVersion(input))
         if (isMirrorError(asserted)) expect([asserted.code, parsed]).toEqual(['INVALID_ADDRESS', undefined])
         else expect(asserted).toBe(parsed)
       }),
@@ -85,7 +85,7 @@ describe('parseVersion', () => {
       '1.0.0-'.padEnd(1e6, '-'),
       '1.0.0+'.padEnd(1e6, '0'),
     ]) {
-      expect(cpuMs(() => parseVersion(text))).toBeLessThan(2000)
+      expect(measureCpuMs(() => parseVersion(text))).toBeLessThan(2000)
     }
   })
 })
@@ -138,7 +138,7 @@ describe('compareVersions', () => {
 
   it('sorts 60,000 versions within 2 s of CPU time', () => {
     const many = Array.from({ length: 60_000 }, (_, n) => assertVersion(`${n % 7}.${(n * 7919) % 60_000}.0-rc.${n}`))
-    expect(cpuMs(() => sortByVersion(many, (each) => each))).toBeLessThan(2000)
+    expect(measureCpuMs(() => sortByVersion(many, (each) => each))).toBeLessThan(2000)
   })
 
   it('orders version numbers beyond 2^53 as it orders small ones', () => {

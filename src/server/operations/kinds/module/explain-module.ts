@@ -1,17 +1,17 @@
-import type { Fact } from '../../../../admin-api/explain.ts'
+import type { ExplainFinding } from '../../../../admin-api/explain.ts'
 import type { ModuleId } from '../../../cache/item-name.ts'
-import type { CachedModules } from '../../../mirror/modules/cached-modules.ts'
-import type { ModuleArchives } from '../../../mirror/modules/module-archives.ts'
+import type { ModuleStore } from '../../../mirror/modules/cached-modules.ts'
+import type { ModuleArchiveCache } from '../../../mirror/modules/module-archives.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
-import type { Sources } from '../../../mirror/upstreams.ts'
+import type { UpstreamAvailability } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
-import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
-import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
+import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
+import { createNotCachedFinding, describeFileRepair, describeTimeAgo, errorToFinding } from '../../maintenance/fact.ts'
 
 export interface ExplainModuleParts {
-  readonly sources: Sources
-  readonly moduleStore: CachedModules
-  readonly moduleArchives: Pick<ModuleArchives, 'getFetchStatus'>
+  readonly sources: UpstreamAvailability
+  readonly moduleStore: ModuleStore
+  readonly moduleArchives: Pick<ModuleArchiveCache, 'getFetchStatus'>
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly now: () => number
 }
@@ -20,13 +20,13 @@ export interface ExplainModuleParts {
 export async function explainModuleVersion(
   id: ModuleId,
   parts: ExplainModuleParts,
-): Promise<Omit<ExplainedVersion, 'list'>> {
+): Promise<Omit<VersionExplanation, 'list'>> {
   const record = await parts.moduleStore.read(id)
   const isSealed = parts.sources.isSealed(id.address.hostname)
   const cached = record === undefined ? 0 : 1
   const facts =
     record === undefined
-      ? [notCachedFact({ about: 'archive' }, isSealed)]
+      ? [createNotCachedFinding({ about: 'archive' }, isSealed)]
       : await explainModuleRecord(record, parts, isSealed)
   return { cached, known: cached, facts: [...facts, ...explainSource(id, parts)] }
 }
@@ -35,7 +35,7 @@ async function explainModuleRecord(
   { state }: ModuleRecord,
   { blobs }: ExplainModuleParts,
   isSealed: boolean,
-): Promise<Fact[]> {
+): Promise<ExplainFinding[]> {
   const { revision, source, digest, size, cachedAt } = state
   const from = revision.kind === 'commit' ? `commit ${revision.commit}` : `an archive with SHA-256 ${revision.digest}`
   const stat = await blobs.stat(digest)
@@ -43,22 +43,26 @@ async function explainModuleRecord(
     { about: 'release', verdict: 'ok', text: `It came from ${source}, ${from}.`, at: cachedAt },
     stat?.size === size
       ? { about: 'archive', verdict: 'ok', text: `Cached, ${size} bytes.`, at: cachedAt }
-      : { about: 'archive', verdict: 'damaged', text: `The file ${digest} is missing: ${describeRepair(isSealed)}.` },
+      : {
+          about: 'archive',
+          verdict: 'damaged',
+          text: `The file ${digest} is missing: ${describeFileRepair(isSealed)}.`,
+        },
   ]
 }
 
-function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts): Fact[] {
+function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts): ExplainFinding[] {
   const { checkedAt, failure, movedTag } = moduleArchives.getFetchStatus(id)
-  const facts: Fact[] = []
+  const facts: ExplainFinding[] = []
   if (movedTag !== undefined) {
     const text =
       `The tag now points to commit ${movedTag.offered} at its origin. The cached files stay; ` +
       'only a refresh with `accept` replaces them.'
     facts.push({ about: 'origin', verdict: 'changed', text, at: new Date(movedTag.at).toISOString() })
   } else if (checkedAt !== undefined && failure === undefined) {
-    const text = `The source was checked ${ago(checkedAt, now())}.`
+    const text = `The source was checked ${describeTimeAgo(checkedAt, now())}.`
     facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(checkedAt).toISOString() })
   }
-  if (failure !== undefined) facts.push(factOf({ about: 'origin' }, failure.error, failure.at))
+  if (failure !== undefined) facts.push(errorToFinding({ about: 'origin' }, failure.error, failure.at))
   return facts
 }

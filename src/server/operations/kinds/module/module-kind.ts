@@ -1,37 +1,37 @@
 import type { ModuleAddress } from '../../../../terraform/protocol/module-address.ts'
-import { originCall, ownCall } from '../../../mirror/call.ts'
-import type { ModuleArchives } from '../../../mirror/modules/module-archives.ts'
+import { createCancelableContext, createInternalContext } from '../../../mirror/call.ts'
+import type { ModuleArchiveCache } from '../../../mirror/modules/module-archives.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
-import type { ModuleLists } from '../../../mirror/modules/module-lists.ts'
-import { statesOf } from '../../../mirror/modules/module-record.ts'
-import type { ModuleUpstreamFor } from '../../../mirror/upstreams.ts'
-import type { AddressOperations, Kind } from '../kind.ts'
+import type { ModuleVersionLists } from '../../../mirror/modules/module-lists.ts'
+import { listModuleArchiveStates } from '../../../mirror/modules/module-record.ts'
+import type { ModuleUpstreamLookup } from '../../../mirror/upstreams.ts'
+import type { AddressOperations, ItemKindOperations } from '../kind.ts'
 import { type ExplainModuleParts, explainModuleVersion } from './explain-module.ts'
-import { describeModules } from './module-rows.ts'
+import { readModuleListingRows } from './module-rows.ts'
 import { exportModule, type ModuleTransferParts, startModuleImport } from './module-transfer.ts'
 
 /** Time limits for fetching one version. Its repository may have a long history. */
 const RESTORE_MS = 15 * 60_000
 const PREFETCH_MS = 20 * 60_000
 
-export interface ModuleKindParts extends ExplainModuleParts, ModuleTransferParts {
+export interface ModuleOperationsParts extends ExplainModuleParts, ModuleTransferParts {
   readonly blobs: ExplainModuleParts['blobs'] & ModuleTransferParts['blobs']
-  readonly moduleLists: ModuleLists
-  readonly moduleArchives: ModuleArchives
+  readonly moduleLists: ModuleVersionLists
+  readonly moduleArchives: ModuleArchiveCache
   readonly calls: Pick<ModuleCallsReader, 'read'>
-  readonly upstreamFor: ModuleUpstreamFor
+  readonly upstreamFor: ModuleUpstreamLookup
 }
 
 /** Modules from registries. An item is one version. */
-export function createModuleKind(parts: ModuleKindParts): Kind<'module'> {
+export function createModuleOperations(parts: ModuleOperationsParts): ItemKindOperations<'module'> {
   return {
     at: (address) => createAddressOperations(address, parts),
-    describe: (items, usageOf) => describeModules(parts, items, usageOf),
+    describe: (items, usageOf) => readModuleListingRows(parts, items, usageOf),
     startImport: (view, signal) => startModuleImport({ view, signal }, parts),
   }
 }
 
-function createAddressOperations(address: ModuleAddress, parts: ModuleKindParts): AddressOperations {
+function createAddressOperations(address: ModuleAddress, parts: ModuleOperationsParts): AddressOperations {
   const { moduleStore, moduleLists: lists, moduleArchives: archives, upstreamFor } = parts
   return {
     peekList: () => lists.peek(address),
@@ -52,15 +52,16 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleKindParts)
       const found = []
       for (const variant of await moduleStore.listCaseVariants(address)) {
         const id = { kind: 'module', address: variant, version } as const
-        const digests = statesOf(await moduleStore.findIncludingRemoved(id)).map(({ digest }) => digest)
+        const digests = listModuleArchiveStates(await moduleStore.findIncludingRemoved(id)).map(({ digest }) => digest)
         if (digests.length > 0) found.push({ id, digests })
       }
       return found
     },
     async restore({ version }, cancelSignal) {
-      await archives.get({ address, version }, { ...ownCall(RESTORE_MS), cancelSignal })
+      await archives.get({ address, version }, { ...createInternalContext(RESTORE_MS), cancelSignal })
     },
-    prefetch: ({ version }, { shutdown }) => archives.get({ address, version }, originCall(shutdown, PREFETCH_MS)),
+    prefetch: ({ version }, { shutdown }) =>
+      archives.get({ address, version }, createCancelableContext(shutdown, PREFETCH_MS)),
     export: ({ version }) => exportModule({ address, version }, parts),
   }
 }

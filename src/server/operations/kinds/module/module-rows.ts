@@ -1,26 +1,26 @@
 import type { CachedModule } from '../../../../admin-api/stock.ts'
-import { inBatches } from '../../../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../../../base/concurrency/in-batches.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../../cache/item-name.ts'
-import type { CachedModules } from '../../../mirror/modules/cached-modules.ts'
+import type { ModuleStore } from '../../../mirror/modules/cached-modules.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
-import type { UsageOf } from '../kind.ts'
+import type { ItemUsageLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. */
-export async function describeModules(
-  parts: { moduleStore: CachedModules; calls: Pick<ModuleCallsReader, 'read'> },
+export async function readModuleListingRows(
+  parts: { moduleStore: ModuleStore; calls: Pick<ModuleCallsReader, 'read'> },
   items: readonly CachedItem[],
-  usageOf: UsageOf,
+  usageOf: ItemUsageLookup,
 ): Promise<CachedModule[]> {
-  const rows = inBatches(items, async ({ name }): Promise<CachedModule | undefined> => {
+  const rows = mapInBatches(items, async ({ name }): Promise<CachedModule | undefined> => {
     const id = parseItemName(name)
     if (id?.kind !== 'module') return undefined
     const record = await parts.moduleStore.read(id)
     if (record === undefined) return undefined
     const calls = await parts.calls.read(record)
     return {
-      ...moduleRow(id, record),
+      ...toModuleListingRow(id, record),
       calls: calls && {
         modules: [...calls.modules],
         otherSources: [...calls.otherSources],
@@ -33,7 +33,7 @@ export async function describeModules(
 }
 
 /** The fields of a listing row that come from the record. */
-export function moduleRow(id: ModuleId, { state, earlier }: ModuleRecord) {
+export function toModuleListingRow(id: ModuleId, { state, earlier }: ModuleRecord) {
   const { digest, size, source, revision, cachedAt } = state
   return {
     item: formatModuleName(id),

@@ -1,20 +1,24 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleId } from '../../../cache/item-name.ts'
-import { type CachedModules, recordKey } from '../../../mirror/modules/cached-modules.ts'
-import { assertUnchanged, type Offered } from '../../../mirror/modules/module-change.ts'
-import { ModuleRecord, type ModuleState, statesOf } from '../../../mirror/modules/module-record.ts'
+import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/cached-modules.ts'
+import { assertModuleUnchanged, type FetchedModuleContent } from '../../../mirror/modules/module-change.ts'
+import {
+  listModuleArchiveStates,
+  type ModuleArchiveState,
+  ModuleRecord,
+} from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
-import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
-import { type BlobStore, isIntact } from '../../../store/blob-store.ts'
-import type { ModuleRevision, ModuleTree } from '../../../upstream/module-upstream.ts'
+import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
+import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
+import type { ModuleFileTree, ModuleRevision } from '../../../upstream/module-upstream.ts'
 import type { JobOutcome } from '../../jobs/job.ts'
 import {
-  type BlobEntry,
-  damagedArchive,
-  type OutgoingItem,
-  parseRecord,
-  type RecordReader,
+  damagedExportArchiveError,
+  type ExportBlobEntry,
+  type ImportRecordReader,
+  type ItemToExport,
+  parseExportRecord,
 } from '../../transfer/exported-item.ts'
 
 /**
@@ -24,10 +28,10 @@ import {
 export type OpenPackedModule = (
   packed: { readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>; readonly revision: ModuleRevision },
   signal: AbortSignal,
-) => Promise<ModuleTree>
+) => Promise<ModuleFileTree>
 
 export interface ModuleTransferParts {
-  readonly moduleStore: CachedModules
+  readonly moduleStore: ModuleStore
   readonly moduleRecorder: ModuleRecorder
   readonly blobs: Pick<BlobStore, 'open'>
   readonly openPackedModule: OpenPackedModule
@@ -37,15 +41,18 @@ export interface ModuleTransferParts {
 export async function exportModule(
   id: ModuleId,
   { moduleStore }: ModuleTransferParts,
-): Promise<OutgoingItem | undefined> {
+): Promise<ItemToExport | undefined> {
   const record = await moduleStore.read(id)
-  return record && { key: recordKey(id), record: { ...record, earlier: [] }, digest: record.state.digest }
+  return record && { key: getModuleRecordKey(id), record: { ...record, earlier: [] }, digest: record.state.digest }
 }
 
-export function startModuleImport(run: { view: View; signal: AbortSignal }, parts: ModuleTransferParts): RecordReader {
+export function startModuleImport(
+  run: { view: CallerView; signal: AbortSignal },
+  parts: ModuleTransferParts,
+): ImportRecordReader {
   return (entry) => {
     if (entry.key[0] !== 'modules') return undefined
-    const record = parseRecord(entry, ModuleRecord)
+    const record = parseExportRecord(entry, ModuleRecord)
     const { address, version, state } = record
     return {
       address,
@@ -58,35 +65,36 @@ export function startModuleImport(run: { view: View; signal: AbortSignal }, part
 
 async function importModule(
   record: ModuleRecord,
-  { view, signal, bytes }: { view: View; signal: AbortSignal; bytes: BlobEntry['bytes'] },
+  { view, signal, bytes }: { view: CallerView; signal: AbortSignal; bytes: ExportBlobEntry['bytes'] },
   { moduleStore, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
 ): Promise<JobOutcome> {
   const { version, spelling, tieOrder, state: exported } = record
   const id: ModuleId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
   const cached = await moduleStore.find(id)
-  const isStored = cached !== undefined && (await isIntact(blobs, cached.state.digest))
+  const isStored = cached !== undefined && (await isBlobIntact(blobs, cached.state.digest))
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
   const before = cached ?? (await moduleStore.findIncludingRemoved(id))
-  const verify = (offered: Offered): void => {
+  const verify = (offered: FetchedModuleContent): void => {
     const { tarDigest: expected, source: filename } = exported
-    if (offered.tarDigest !== expected) throw damagedArchive({ filename, expected, actual: offered.tarDigest })
-    if (before !== undefined) assertUnchanged(id, before.state, offered)
+    if (offered.tarDigest !== expected)
+      throw damagedExportArchiveError({ filename, expected, actual: offered.tarDigest })
+    if (before !== undefined) assertModuleUnchanged(id, before.state, offered)
   }
   const { source, subfolder, revision } = exported
-  const open = (): Promise<ModuleTree> => openPackedModule({ bytes, revision }, signal)
+  const open = (): Promise<ModuleFileTree> => openPackedModule({ bytes, revision }, signal)
   await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { checkContent: verify, signal })
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
-  const change = { spelling, tieOrder, before, earlier: statesOf(before) }
+  const change = { spelling, tieOrder, before, earlier: listModuleArchiveStates(before) }
   const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
-  assertUnchanged(id, recorded.state, state)
+  assertModuleUnchanged(id, recorded.state, state)
   return 'done'
 }
 
 /** True for an earlier state of a branch. An old export must not replace a newer state. */
 function isOutdated(
-  { revision, cachedAt, fetchedAt = cachedAt }: ModuleState,
+  { revision, cachedAt, fetchedAt = cachedAt }: ModuleArchiveState,
   { state, earlier }: ModuleRecord,
 ): boolean {
   const isBranch = state.revision.kind === 'commit' && state.revision.moving

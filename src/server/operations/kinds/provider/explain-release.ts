@@ -1,27 +1,33 @@
-import type { Fact } from '../../../../admin-api/explain.ts'
+import type { ExplainFinding } from '../../../../admin-api/explain.ts'
 import { pluralize } from '../../../../base/plural.ts'
-import { parsePlatformName } from '../../../../terraform/protocol/platform.ts'
+import { tryParsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
-import type { Archives } from '../../../mirror/providers/archives.ts'
-import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
-import type { CachedVersion } from '../../../mirror/providers/provider-records.ts'
-import type { ChangedFile } from '../../../mirror/providers/release-growth.ts'
-import type { Release, TrustRecord } from '../../../mirror/providers/release-record.ts'
-import type { Releases } from '../../../mirror/providers/releases.ts'
-import { showAuthentication } from '../../../mirror/providers/shown-authentication.ts'
-import type { Sources } from '../../../mirror/upstreams.ts'
+import type { ArchiveCache } from '../../../mirror/providers/archives.ts'
+import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
+import type { ProviderVersionRecords } from '../../../mirror/providers/provider-records.ts'
+import type { ChangedReleaseFile } from '../../../mirror/providers/release-growth.ts'
+import type { ProviderTrustRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import type { ReleaseCache } from '../../../mirror/providers/releases.ts'
+import { summarizeAuthentication } from '../../../mirror/providers/shown-authentication.ts'
+import type { UpstreamAvailability } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
-import type { CheckedBlobStore } from '../../../store/checked-blob-store.ts'
-import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
-import { aboutPart, ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
+import type { VerifyingBlobStore } from '../../../store/checked-blob-store.ts'
+import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
+import {
+  createFindingTopic,
+  createNotCachedFinding,
+  describeFileRepair,
+  describeTimeAgo,
+  errorToFinding,
+} from '../../maintenance/fact.ts'
 
 export interface ExplainReleaseParts {
-  readonly sources: Sources
-  readonly providerStore: CachedProviders
-  readonly releases: Pick<Releases, 'getLastCheck'>
-  readonly archives: Pick<Archives, 'getLastFailure'>
+  readonly sources: UpstreamAvailability
+  readonly providerStore: ProviderStore
+  readonly releases: Pick<ReleaseCache, 'getLastCheck'>
+  readonly archives: Pick<ArchiveCache, 'getLastFailure'>
   readonly blobs: Pick<BlobStore, 'stat'>
-  readonly checked: Pick<CheckedBlobStore, 'checkedAt'>
+  readonly checked: Pick<VerifyingBlobStore, 'checkedAt'>
   readonly now: () => number
 }
 
@@ -29,22 +35,22 @@ export interface ExplainReleaseParts {
 export async function explainRelease(
   id: ReleaseId,
   parts: ExplainReleaseParts,
-): Promise<Omit<ExplainedVersion, 'list'>> {
+): Promise<Omit<VersionExplanation, 'list'>> {
   const cached = await parts.providerStore.read(id)
   const facts = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
     facts.push({
-      ...aboutPart('platform', name),
+      ...createFindingTopic('platform', name),
       verdict: 'ok',
       text: `${filename} has SHA-256 ${digest}.`,
-      authentication: showAuthentication(authentication),
+      authentication: summarizeAuthentication(authentication),
     })
     facts.push(...(await explainArchive({ id, name, cached }, parts)))
   }
   return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, facts }
 }
 
-function explainRecord(release: Release | undefined): Fact {
+function explainRecord(release: ReleaseRecord | undefined): ExplainFinding {
   if (release === undefined) {
     const text = 'There is no record of this version: no client has requested it, or all of it was rejected.'
     return { about: 'release', verdict: 'missing', text }
@@ -58,7 +64,7 @@ function explainRecord(release: Release | undefined): Fact {
   return { about: 'release', verdict: 'ok', text, at: release.recordedAt }
 }
 
-function explainFreeze({ frozen }: CachedVersion): Fact[] {
+function explainFreeze({ frozen }: ProviderVersionRecords): ExplainFinding[] {
   if (frozen === undefined) return []
   const text =
     'The mirror recorded the checksums when it first cached this version, and rejects files that differ. ' +
@@ -66,28 +72,31 @@ function explainFreeze({ frozen }: CachedVersion): Fact[] {
   return [{ about: 'first copy', verdict: 'ok', text, at: frozen.pinnedAt }]
 }
 
-function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Fact[] {
+function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): ExplainFinding[] {
   const { check, failure } = releases.getLastCheck(id)
-  const facts: Fact[] = failure === undefined ? [] : [factOf({ about: 'origin' }, failure.error, failure.at)]
+  const facts: ExplainFinding[] =
+    failure === undefined ? [] : [errorToFinding({ about: 'origin' }, failure.error, failure.at)]
   if (check === undefined) return facts
   if (check.failure !== undefined) {
-    if (failure === undefined) facts.push(factOf({ about: 'origin' }, check.failure, check.at))
+    if (failure === undefined) facts.push(errorToFinding({ about: 'origin' }, check.failure, check.at))
   } else {
     const at = check.comparedAt ?? check.at
-    const text = `The origin was last checked for this version ${ago(at, now())}.`
+    const text = `The origin was last checked for this version ${describeTimeAgo(at, now())}.`
     facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(at).toISOString() })
   }
   if (check.changed?.adopted === false) facts.push(explainChange(check.changed.files, check.at))
-  for (const [name, problem] of check.known.problems) facts.push(factOf(aboutPart('platform', name), problem, check.at))
+  for (const [name, problem] of check.known.problems)
+    facts.push(errorToFinding(createFindingTopic('platform', name), problem, check.at))
   for (const [name, { digest }] of check.known.inferred) {
     const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
-    facts.push({ ...aboutPart('platform', name), verdict: 'stale', text })
+    facts.push({ ...createFindingTopic('platform', name), verdict: 'stale', text })
   }
-  if (check.known.unanswered !== undefined) facts.push(factOf({ about: 'release' }, check.known.unanswered, check.at))
+  if (check.known.unanswered !== undefined)
+    facts.push(errorToFinding({ about: 'release' }, check.known.unanswered, check.at))
   return facts
 }
 
-function explainChange(files: readonly ChangedFile[], at: number): Fact {
+function explainChange(files: readonly ChangedReleaseFile[], at: number): ExplainFinding {
   const [first] = files
   const more = files.length > 1 ? ` (and ${files.length - 1} more files)` : ''
   const text =
@@ -97,33 +106,34 @@ function explainChange(files: readonly ChangedFile[], at: number): Fact {
 }
 
 async function explainArchive(
-  { id, name, cached }: { id: ReleaseId; name: string; cached: CachedVersion },
+  { id, name, cached }: { id: ReleaseId; name: string; cached: ProviderVersionRecords },
   { sources, archives, blobs, checked, now }: ExplainReleaseParts,
-): Promise<Fact[]> {
+): Promise<ExplainFinding[]> {
   const isSealed = sources.isSealed(id.address.hostname)
-  const topic = aboutPart('archive', name)
-  const platform = parsePlatformName(name)
+  const topic = createFindingTopic('archive', name)
+  const platform = tryParsePlatform(name)
   const failure = platform && archives.getLastFailure({ ...id, platform })
-  const failed = failure === undefined ? [] : [factOf(topic, failure.error, failure.at)]
+  const failed = failure === undefined ? [] : [errorToFinding(topic, failure.error, failure.at)]
   const archive = cached.archives.get(name)
-  if (archive === undefined) return failed.length > 0 ? failed : [notCachedFact(topic, isSealed)]
+  if (archive === undefined) return failed.length > 0 ? failed : [createNotCachedFinding(topic, isSealed)]
   const { digest, size, cachedAt } = archive
   const stat = await blobs.stat(digest)
   if (stat?.size !== size) {
     const problem = stat === undefined ? 'is missing' : 'has the wrong size'
-    const text = `Recorded, but the file ${digest} ${problem}: ${describeRepair(isSealed)}.`
+    const text = `Recorded, but the file ${digest} ${problem}: ${describeFileRepair(isSealed)}.`
     return [{ ...topic, verdict: 'damaged', text, at: cachedAt }, ...failed]
   }
   const checkedAt = checked.checkedAt(digest)
-  const check = checkedAt === undefined ? 'not verified since the start' : `verified ${ago(checkedAt, now())}`
+  const check =
+    checkedAt === undefined ? 'not verified since the start' : `verified ${describeTimeAgo(checkedAt, now())}`
   const text = `Cached, ${size} bytes, ${check}.`
   return [
-    { ...topic, verdict: 'ok', text, at: cachedAt, authentication: showAuthentication(archive.authentication) },
+    { ...topic, verdict: 'ok', text, at: cachedAt, authentication: summarizeAuthentication(archive.authentication) },
     ...failed,
   ]
 }
 
-export function explainTrust(trust: TrustRecord | undefined): Fact[] {
+export function explainProviderTrust(trust: ProviderTrustRecord | undefined): ExplainFinding[] {
   if (trust === undefined) return []
   const { keyId, version, signedSince: at } = trust
   const text = `Version ${version} was signed by key ${keyId}, so unsigned releases of this provider are rejected.`

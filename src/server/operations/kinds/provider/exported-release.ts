@@ -1,14 +1,22 @@
 import { redactUrl } from '../../../../base/redaction.ts'
-import { parseDownloadDocument } from '../../../../terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../../terraform/protocol/download-document.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../terraform/protocol/platform.ts'
-import type { ChecksumsClaim, PublishedPlatform, ReleaseClaim } from '../../../../terraform/protocol/release-claim.ts'
-import { checksumsOf, type Release, type ReleasePackage } from '../../../mirror/providers/release-record.ts'
-import { invalidExport } from '../../../store/directory-entry.ts'
+import type {
+  PublishedPlatform,
+  UnverifiedChecksums,
+  UnverifiedRelease,
+} from '../../../../terraform/protocol/release-claim.ts'
+import {
+  getChecksumFileDigests,
+  type ReleasePackage,
+  type ReleaseRecord,
+} from '../../../mirror/providers/release-record.ts'
+import { invalidExportError } from '../../../store/directory-entry.ts'
 
 /** A release in an export, with every blob that `listVerificationFileDigests` names. */
 export interface ExportedRelease {
-  readonly release: Release
+  readonly release: ReleaseRecord
   readonly verificationFiles: ReadonlyMap<Sha256, Uint8Array>
 }
 
@@ -16,10 +24,10 @@ export interface ExportedRelease {
  * Reduces a release to what another mirror needs to verify it. Removes secrets from URLs, unsigned hashes, and outdated
  * checksums that only this mirror's clients may still request.
  */
-export function withoutSecrets({ outdatedChecksums: _, ...release }: Release): Release {
+export function redactReleaseForExport({ outdatedChecksums: _, ...release }: ReleaseRecord): ReleaseRecord {
   const platforms = Object.entries(release.platforms).map(([name, { packages: _, ...platform }]) => {
     const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }
-    const { archiveUrl, sumsUrl, signatureUrl } = parseDownloadDocument(platform.document, source)
+    const { archiveUrl, sumsUrl, signatureUrl } = parseDownloadMetadata(platform.document, source)
     const { protocols, os, arch, filename, shasum } = platform.document
     const links = { download_url: archiveUrl, shasums_url: sumsUrl, shasums_signature_url: signatureUrl }
     const shown = Object.entries(links).flatMap(([key, url]) => (url === undefined ? [] : [[key, redactUrl(url)]]))
@@ -39,9 +47,9 @@ export function withoutSecrets({ outdatedChecksums: _, ...release }: Release): R
 }
 
 /** The blobs that verify a release: SHA256SUMS, signatures and keys. */
-export function evidenceFor({ platforms }: Release): Set<Sha256> {
+export function listVerificationFileDigests({ platforms }: ReleaseRecord): Set<Sha256> {
   const named = Object.values(platforms).flatMap((platform) => {
-    const { sums, signature } = checksumsOf(platform)
+    const { sums, signature } = getChecksumFileDigests(platform)
     return [sums, signature, platform.signingKeys]
   })
   return new Set(named.filter((digest) => digest !== undefined))
@@ -52,8 +60,11 @@ export function evidenceFor({ platforms }: Release): Set<Sha256> {
  * platforms that `cached` has already.
  * @throws MirrorError `REQUEST_INVALID`, `UPSTREAM_INVALID`
  */
-export function claimOf({ release, verificationFiles }: ExportedRelease, cached: Release | undefined): ReleaseClaim {
-  const checksums = new Map<string, ChecksumsClaim>()
+export function rebuildUnverifiedRelease(
+  { release, verificationFiles }: ExportedRelease,
+  cached: ReleaseRecord | undefined,
+): UnverifiedRelease {
+  const checksums = new Map<string, UnverifiedChecksums>()
   const platforms: PublishedPlatform[] = []
   for (const [name, platform] of Object.entries(release.platforms)) {
     if (isKnown(platform, cached?.platforms[name])) continue
@@ -61,12 +72,12 @@ export function claimOf({ release, verificationFiles }: ExportedRelease, cached:
     // Unsigned hashes count only if they come from the origin itself.
     const { packages: _, ...facts } = platform.document
     const document = { ...facts, signing_keys: readKeys(platform, verificationFiles) }
-    const { sumsUrl, signatureUrl, ...published } = parseDownloadDocument(document, source)
+    const { sumsUrl, signatureUrl, ...published } = parseDownloadMetadata(document, source)
     if (sumsUrl === undefined) {
       platforms.push({ ...published, checksums: undefined })
       continue
     }
-    const { sums, signature } = checksumsOf(platform)
+    const { sums, signature } = getChecksumFileDigests(platform)
     const pair = `${sums} ${signature}`
     if (!checksums.has(pair)) {
       const signed = signature && { signatureUrl, signature: getVerificationFile(verificationFiles, signature) }
@@ -90,13 +101,13 @@ function readKeys({ signingKeys }: ReleasePackage, files: ExportedRelease['verif
   try {
     return JSON.parse(Buffer.from(getVerificationFile(files, signingKeys)).toString('utf8'))
   } catch (error) {
-    throw invalidExport(`its signing keys ${signingKeys} are not JSON`, error)
+    throw invalidExportError(`its signing keys ${signingKeys} are not JSON`, error)
   }
 }
 
 function getVerificationFile(files: ExportedRelease['verificationFiles'], digest: Sha256 | undefined): Uint8Array {
   const bytes = digest && files.get(digest)
   if (bytes === undefined)
-    throw invalidExport(`the verification file ${digest ?? '(without digest)'} of a release is missing`)
+    throw invalidExportError(`the verification file ${digest ?? '(without digest)'} of a release is missing`)
   return bytes
 }

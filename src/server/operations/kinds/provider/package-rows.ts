@@ -1,46 +1,46 @@
 import type { CachedPackage } from '../../../../admin-api/stock.ts'
-import { inBatches } from '../../../../base/concurrency/in-batches.ts'
-import { zipHash } from '../../../../terraform/protocol/package-hash.ts'
+import { mapInBatches } from '../../../../base/concurrency/in-batches.ts'
+import { toZhHash } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
 import {
-  asPackage,
   formatPackageName,
   formatReleaseName,
   type PackageId,
   parseItemName,
+  toPackageId,
 } from '../../../cache/item-name.ts'
-import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
-import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
-import type { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
-import { showAuthentication } from '../../../mirror/providers/shown-authentication.ts'
-import type { UsageOf } from '../kind.ts'
+import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
+import type { PackageHashCache } from '../../../mirror/providers/package-hashes.ts'
+import type { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import { summarizeAuthentication } from '../../../mirror/providers/shown-authentication.ts'
+import type { ItemUsageLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. Reads the record of each release once. */
-export async function describePackages(
-  { providerStore, hashes }: { providerStore: CachedProviders; hashes: Pick<PackageHashes, 'find'> },
+export async function readPackageListingRows(
+  { providerStore, hashes }: { providerStore: ProviderStore; hashes: Pick<PackageHashCache, 'find'> },
   items: readonly CachedItem[],
-  usageOf: UsageOf,
+  usageOf: ItemUsageLookup,
 ): Promise<CachedPackage[]> {
-  const releases = new Map<string, Promise<Release | undefined>>()
-  const rows = inBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {
-    const id = asPackage(parseItemName(name))
+  const releases = new Map<string, Promise<ReleaseRecord | undefined>>()
+  const rows = mapInBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {
+    const id = toPackageId(parseItemName(name))
     if (id === undefined) return undefined
     const reading = releases.get(formatReleaseName(id)) ?? providerStore.records.readRelease(id)
     releases.set(formatReleaseName(id), reading)
     const [record, release] = await Promise.all([providerStore.records.readArchive(id), reading])
     if (record === undefined) return undefined
-    const row = packageRow(id, record, release)
+    const row = toPackageListingRow(id, record, release)
     return { ...row, hashes: [...row.hashes, ...((await hashes.find(record.digest)) ?? [])], ...usageOf(name) }
   })
   return (await Array.fromAsync(rows)).filter((row) => row !== undefined)
 }
 
 /** The fields of a listing row that come from the records. */
-export function packageRow(
+export function toPackageListingRow(
   id: PackageId,
   archive: Pick<ArchiveRecord, 'digest' | 'size' | 'filename' | 'archiveUrl' | 'authentication' | 'cachedAt'>,
-  release: Release | undefined,
+  release: ReleaseRecord | undefined,
 ) {
   const { digest, size, filename, archiveUrl, cachedAt } = archive
   return {
@@ -53,8 +53,8 @@ export function packageRow(
     filename,
     size,
     digest,
-    hashes: [zipHash(digest)],
-    authentication: showAuthentication(archive.authentication),
+    hashes: [toZhHash(digest)],
+    authentication: summarizeAuthentication(archive.authentication),
     archiveUrl,
     firstSeenAt: release?.firstSeenAt ?? cachedAt,
     cachedAt,

@@ -3,45 +3,50 @@ import { redactUrl } from '../../../../base/redaction.ts'
 import type { Reloadable } from '../../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/platform.ts'
-import { findProgram } from '../../../../terraform/protocol/programs.ts'
+import { findProgramByAddress } from '../../../../terraform/protocol/programs.ts'
 import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, type PackageId } from '../../../cache/item-name.ts'
-import type { Archives } from '../../../mirror/providers/archives.ts'
-import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
-import type { KnownRelease } from '../../../mirror/providers/known-release.ts'
-import { archiveKey, releaseKey } from '../../../mirror/providers/provider-records.ts'
-import { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
-import type { Releases } from '../../../mirror/providers/releases.ts'
-import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
-import { type BlobStore, isIntact } from '../../../store/blob-store.ts'
-import { sha256 } from '../../../store/digest.ts'
-import { type DirectoryEntry, invalidExport } from '../../../store/directory-entry.ts'
-import type { ArchivePiece, ArchiveStream } from '../../../upstream/provider-upstream.ts'
+import type { ArchiveCache } from '../../../mirror/providers/archives.ts'
+import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
+import type { ReleaseState } from '../../../mirror/providers/known-release.ts'
+import { getArchiveRecordKey, getReleaseRecordKey } from '../../../mirror/providers/provider-records.ts'
+import { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import type { ReleaseCache } from '../../../mirror/providers/releases.ts'
+import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
+import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
+import { sha256Hex } from '../../../store/digest.ts'
+import { type ExportEntry, invalidExportError } from '../../../store/directory-entry.ts'
+import type { ArchiveChunk, ArchiveStream } from '../../../upstream/provider-upstream.ts'
 import type { JobOutcome } from '../../jobs/job.ts'
 import {
-  type BlobEntry,
-  damagedArchive,
-  type IncomingItem,
-  type OutgoingItem,
-  parseRecord,
-  type RecordReader,
+  damagedExportArchiveError,
+  type ExportBlobEntry,
+  type ImportRecordReader,
+  type ItemToExport,
+  type ItemToImport,
+  parseExportRecord,
 } from '../../transfer/exported-item.ts'
-import { claimOf, type ExportedRelease, evidenceFor, withoutSecrets } from './exported-release.ts'
+import {
+  type ExportedRelease,
+  listVerificationFileDigests,
+  rebuildUnverifiedRelease,
+  redactReleaseForExport,
+} from './exported-release.ts'
 
 /** The limit for one release's verification files, which stay in memory. Real ones have a few hundred kilobytes. */
 const MAX_VERIFICATION_BYTES = 32_000_000
 const NOT_SERVED = 'it is cached, but not served until you add "programs: {}" to the configuration of this mirror'
 
 export interface PackageTransferParts {
-  readonly providerStore: CachedProviders
-  readonly releases: Releases
-  readonly archives: Archives
+  readonly providerStore: ProviderStore
+  readonly releases: ReleaseCache
+  readonly archives: ArchiveCache
   readonly blobs: BlobStore
   /** Larger archives are rejected. */
   readonly maxArchiveBytes: Reloadable<number>
 }
 
-type Problems = KnownRelease['problems']
+type Problems = ReleaseState['problems']
 type CollectedRelease = ExportedRelease & {
   readonly verificationFiles: Map<Sha256, Uint8Array>
   problems?: Promise<Problems>
@@ -52,43 +57,46 @@ export async function exportPackage(
   id: PackageId,
   { isFirst }: { isFirst: boolean },
   { providerStore, blobs }: PackageTransferParts,
-): Promise<OutgoingItem | undefined> {
+): Promise<ItemToExport | undefined> {
   const { release, archives } = await providerStore.read(id)
   const record = archives.get(formatPlatform(id.platform))
   if (record === undefined || release === undefined) return undefined
-  const before: DirectoryEntry[] = isFirst
-    ? [{ kind: 'record', key: releaseKey(id), document: withoutSecrets(release) }]
+  const before: ExportEntry[] = isFirst
+    ? [{ kind: 'record', key: getReleaseRecordKey(id), document: redactReleaseForExport(release) }]
     : []
-  for (const digest of isFirst ? evidenceFor(release) : []) {
+  for (const digest of isFirst ? listVerificationFileDigests(release) : []) {
     const bytes = await blobs.read(digest)
     if (bytes === undefined) return undefined
     before.push({ kind: 'blob', digest, size: bytes.length, bytes: [bytes] })
   }
-  return { before, key: archiveKey(id), record, digest: record.digest }
+  return { before, key: getArchiveRecordKey(id), record, digest: record.digest }
 }
 
 /** Keeps one release and its verification files in memory, and verifies it when its first package arrives. */
-export function startPackageImport(view: View, parts: PackageTransferParts): RecordReader {
+export function startPackageImport(view: CallerView, parts: PackageTransferParts): ImportRecordReader {
   let last: CollectedRelease | undefined
   return (entry) => {
     if (entry.key[0] !== 'providers') return undefined
     if (entry.key.at(-1) === 'release') {
-      const exported: CollectedRelease = { release: parseRecord(entry, Release), verificationFiles: new Map() }
+      const exported: CollectedRelease = {
+        release: parseExportRecord(entry, ReleaseRecord),
+        verificationFiles: new Map(),
+      }
       last = exported
       return { collect: (blob) => collectVerificationFile(exported, blob) }
     }
     if (entry.key.at(-2) !== 'archives') return undefined
-    const record = parseRecord(entry, ArchiveRecord)
+    const record = parseExportRecord(entry, ArchiveRecord)
     const { address, version, platform, digest } = record
     const exported = last
     if (exported?.release.address !== address || exported.release.version !== version)
-      throw invalidExport(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
-    const take: IncomingItem['take'] = async (blob) => {
+      throw invalidExportError(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
+    const take: ItemToImport['take'] = async (blob) => {
       exported.problems ??= importRelease(view, exported, parts)
       const problem = (await exported.problems).get(platform)
       if (problem !== undefined) throw problem
       const outcome = await importPackage(record, blob, parts)
-      return findProgram(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
+      return findProgramByAddress(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
     }
     return { address, version, platform, digest, take }
   }
@@ -97,32 +105,36 @@ export function startPackageImport(view: View, parts: PackageTransferParts): Rec
 /** False if the release does not name this blob. */
 async function collectVerificationFile(
   exported: CollectedRelease,
-  { digest, size, bytes }: BlobEntry,
+  { digest, size, bytes }: ExportBlobEntry,
 ): Promise<boolean> {
-  const named = [...evidenceFor(exported.release)].find((each) => each === digest)
+  const named = [...listVerificationFileDigests(exported.release)].find((each) => each === digest)
   if (named === undefined) return false
   const collected = [...exported.verificationFiles.values()].reduce((sum, { length }) => sum + length, 0)
   if (collected + size > MAX_VERIFICATION_BYTES)
-    throw invalidExport(
+    throw invalidExportError(
       `the verification file ${digest} is too large: the limit is ${MAX_VERIFICATION_BYTES} bytes per release`,
     )
   const whole = Buffer.concat(await Array.fromAsync(bytes))
-  if (sha256(whole) !== digest) throw invalidExport(`the verification file ${digest} is damaged`)
+  if (sha256Hex(whole) !== digest) throw invalidExportError(`the verification file ${digest} is damaged`)
   exported.verificationFiles.set(named, whole)
   return true
 }
 
 /** Returns the problems of single platforms. @throws MirrorError if the whole release is rejected */
-async function importRelease(view: View, exported: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
+async function importRelease(
+  view: CallerView,
+  exported: ExportedRelease,
+  parts: PackageTransferParts,
+): Promise<Problems> {
   const { providerStore, releases } = parts
   const { address: name, version, spelling } = exported.release
   const address = parseProviderAddressText(name)
   // `warm --local` adds the programs in version files by itself, so they must not fail an import.
-  if (findProgram(name) === undefined) assertOriginAllowed(view, address.hostname)
+  if (findProgramByAddress(name) === undefined) assertOriginAllowed(view, address.hostname)
   const { release: cached, frozen } = await providerStore.find({ address, version })
   if (cached !== undefined) await restoreVerificationFiles(cached, exported, parts)
   // A release that is not frozen may be replaced as a whole.
-  const unverified = claimOf(exported, frozen && cached)
+  const unverified = rebuildUnverifiedRelease(exported, frozen && cached)
   if (unverified.platforms.length === 0) return new Map()
   const listed = { version, spelling, protocols: [], platforms: unverified.platforms.map(({ platform }) => platform) }
   return (await releases.accept(address, listed, unverified)).problems
@@ -130,18 +142,18 @@ async function importRelease(view: View, exported: ExportedRelease, parts: Packa
 
 /** Repairs lost or damaged verification files of a cached release. A sealed mirror has no other source for them. */
 async function restoreVerificationFiles(
-  cached: Release,
+  cached: ReleaseRecord,
   { verificationFiles }: ExportedRelease,
   { blobs }: PackageTransferParts,
 ): Promise<void> {
   for (const [digest, bytes] of verificationFiles) {
-    if (evidenceFor(cached).has(digest) && !(await isIntact(blobs, digest))) await blobs.put(bytes)
+    if (listVerificationFileDigests(cached).has(digest) && !(await isBlobIntact(blobs, digest))) await blobs.put(bytes)
   }
 }
 
 async function importPackage(
   record: ArchiveRecord,
-  { size, bytes }: BlobEntry,
+  { size, bytes }: ExportBlobEntry,
   { archives, maxArchiveBytes }: PackageTransferParts,
 ): Promise<JobOutcome> {
   const address = parseProviderAddressText(record.address)
@@ -154,15 +166,15 @@ async function importPackage(
     return (await archives.accept(id, open)).outcome === 'hit' ? 'held' : 'done'
   } catch (error) {
     // The original message blames the origin, but the export is damaged.
-    if (isMirrorError(error) && error.is('CHECKSUM_MISMATCH')) throw damagedArchive(error.fields, error)
+    if (isMirrorError(error) && error.is('CHECKSUM_MISMATCH')) throw damagedExportArchiveError(error.fields, error)
     throw error
   }
 }
 
-function toStream(size: number, bytes: BlobEntry['bytes']): ArchiveStream {
+function toStream(size: number, bytes: ExportBlobEntry['bytes']): ArchiveStream {
   return {
     size,
-    async *[Symbol.asyncIterator](): AsyncGenerator<ArchivePiece> {
+    async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk> {
       for await (const { buffer, byteOffset, length } of bytes) {
         yield { kind: 'bytes', bytes: Buffer.from(buffer, byteOffset, length) }
       }

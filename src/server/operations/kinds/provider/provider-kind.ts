@@ -1,43 +1,43 @@
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../../terraform/protocol/versions/version.ts'
 import type { PackageId, ReleaseId } from '../../../cache/item-name.ts'
-import { originCall, ownCall } from '../../../mirror/call.ts'
-import type { Archives } from '../../../mirror/providers/archives.ts'
+import { createCancelableContext, createInternalContext } from '../../../mirror/call.ts'
+import type { ArchiveCache } from '../../../mirror/providers/archives.ts'
 import { MAX_VERSIONS_IN_MEMORY } from '../../../mirror/providers/cached-providers.ts'
-import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
-import type { ProviderLists } from '../../../mirror/providers/provider-lists.ts'
-import type { Release } from '../../../mirror/providers/release-record.ts'
-import type { Releases } from '../../../mirror/providers/releases.ts'
-import type { UpstreamFor } from '../../../mirror/upstreams.ts'
+import type { PackageHashCache } from '../../../mirror/providers/package-hashes.ts'
+import type { ProviderVersionLists } from '../../../mirror/providers/provider-lists.ts'
+import type { ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import type { ReleaseCache } from '../../../mirror/providers/releases.ts'
+import type { ProviderUpstreamLookup } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
-import type { Fetched } from '../../prefetch/prefetch.ts'
-import type { AddressOperations, Kind, Part } from '../kind.ts'
-import { type ExplainReleaseParts, explainRelease, explainTrust } from './explain-release.ts'
-import { describePackages } from './package-rows.ts'
+import type { PrefetchResult } from '../../prefetch/prefetch.ts'
+import type { AddressOperations, ItemKindOperations, VersionAndPlatform } from '../kind.ts'
+import { type ExplainReleaseParts, explainProviderTrust, explainRelease } from './explain-release.ts'
+import { readPackageListingRows } from './package-rows.ts'
 import { exportPackage, type PackageTransferParts, startPackageImport } from './package-transfer.ts'
 import { refreshRelease } from './refresh-release.ts'
 
-export interface ProviderKindParts extends ExplainReleaseParts, PackageTransferParts {
-  readonly providerLists: ProviderLists
-  readonly releases: Releases
-  readonly archives: Archives
+export interface ProviderOperationsParts extends ExplainReleaseParts, PackageTransferParts {
+  readonly providerLists: ProviderVersionLists
+  readonly releases: ReleaseCache
+  readonly archives: ArchiveCache
   readonly blobs: BlobStore
-  readonly hashes: PackageHashes
-  readonly upstreamFor: UpstreamFor
+  readonly hashes: PackageHashCache
+  readonly upstreamFor: ProviderUpstreamLookup
 }
 
 /** Providers. An item is a package: one version for one platform. */
-export function createProviderKind(parts: ProviderKindParts): Kind<'provider'> {
+export function createProviderOperations(parts: ProviderOperationsParts): ItemKindOperations<'provider'> {
   return {
     at: (address) => createAddressOperations(address, parts),
-    describe: (items, usageOf) => describePackages(parts, items, usageOf),
+    describe: (items, usageOf) => readPackageListingRows(parts, items, usageOf),
     startImport: (view) => startPackageImport(view, parts),
   }
 }
 
-function createAddressOperations(address: ProviderAddress, parts: ProviderKindParts): AddressOperations {
+function createAddressOperations(address: ProviderAddress, parts: ProviderOperationsParts): AddressOperations {
   const { providerStore, providerLists, releases, archives, upstreamFor } = parts
-  const packageOf = ({ version, platform }: Part): PackageId => {
+  const packageOf = ({ version, platform }: VersionAndPlatform): PackageId => {
     if (platform === undefined) throw new Error('a package needs a platform')
     return { address, version, platform }
   }
@@ -50,7 +50,7 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderKindPa
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     getRelease: async (version, call) => (await releases.get({ address, version }, call)).value.release,
     async findReleases(versions) {
-      const found = new Map<Version, Release | undefined>()
+      const found = new Map<Version, ReleaseRecord | undefined>()
       // Of the hundreds of versions in a list, few have a record.
       const recorded = new Set(versions.length > 1 ? await providerStore.records.versions(address) : versions)
       // With too many versions, `find` would read all their records each time, and displace those that clients need.
@@ -63,7 +63,7 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderKindPa
       }
       return found
     },
-    explainAddress: async () => explainTrust(await providerStore.findTrust(address)),
+    explainAddress: async () => explainProviderTrust(await providerStore.findTrust(address)),
     explainVersion: (version) => explainRelease({ address, version }, parts),
     clearRejections: (version) => archives.clearRejections({ address, ...(version && { version }) }),
     refresh: (version, options) => refreshRelease({ address, version }, options, parts),
@@ -80,7 +80,7 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderKindPa
       return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
     },
     async restore({ version, platform }, cancelSignal) {
-      const call = { ...ownCall(), cancelSignal }
+      const call = { ...createInternalContext(), cancelSignal }
       if (platform !== undefined)
         return await (await archives.open({ address, version, platform }, call)).value[Symbol.asyncDispose]()
       const { reason } = await releases.refresh({ address, version }, call)
@@ -97,10 +97,10 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderKindPa
 async function prefetchPackage(
   id: PackageId,
   { maxBytes, shutdown }: { maxBytes: number; shutdown: AbortSignal },
-  archives: Archives,
-): Promise<Fetched> {
+  archives: ArchiveCache,
+): Promise<PrefetchResult> {
   const tooLarge = new AbortController()
-  const call = originCall(AbortSignal.any([shutdown, tooLarge.signal]))
+  const call = createCancelableContext(AbortSignal.any([shutdown, tooLarge.signal]))
   let bytes = 0
   const onSize = (size: number): void => {
     bytes = size

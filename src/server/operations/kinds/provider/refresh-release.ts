@@ -2,14 +2,14 @@ import type { RefreshResult } from '../../../../admin-api/changes.ts'
 import { MirrorError } from '../../../../base/errors.ts'
 import { formatProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
-import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
-import type { Releases } from '../../../mirror/providers/releases.ts'
+import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
+import type { ReleaseCache } from '../../../mirror/providers/releases.ts'
 
 /** As `AddressOperations.refresh`. */
 export async function refreshRelease(
   id: ReleaseId,
   { accept }: { accept: boolean },
-  { providerStore, releases }: { providerStore: CachedProviders; releases: Releases },
+  { providerStore, releases }: { providerStore: ProviderStore; releases: ReleaseCache },
 ): Promise<Omit<RefreshResult, 'address' | 'version'>> {
   const { release: before } = await providerStore.find(id)
   const { known, changed, unsaved } = await requireAcceptOnChange(releases.refetch(id, { hops: [], replace: accept }))
@@ -25,7 +25,7 @@ export async function refreshRelease(
 }
 
 /** If the record of a release was lost, only the first changed file is known. */
-async function requireAcceptOnChange(review: ReturnType<Releases['refetch']>): ReturnType<Releases['refetch']> {
+async function requireAcceptOnChange(review: ReturnType<ReleaseCache['refetch']>): ReturnType<ReleaseCache['refetch']> {
   try {
     return await review
   } catch (error) {

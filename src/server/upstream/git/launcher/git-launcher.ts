@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { constants, getPriority, setPriority } from 'node:os'
 import type { Readable } from 'node:stream'
-import { killGroup } from './kill-group.ts'
-import type { GitContext, LauncherReport, LauncherRequest, Numbered } from './messages.ts'
+import { killProcessGroup } from './kill-group.ts'
+import type { GitLauncherEvent, GitLauncherRequest, GitProcessContext, MessageWithRunId } from './messages.ts'
 
 /**
  * The helper process that starts git for the server. `launcher.ts` is the server's side. Starting a program forks the
@@ -25,7 +25,7 @@ const WAIT_THEN_EXEC = 'read -r _ && exec git "$@"'
 
 const running = new Map<number, ChildProcessWithoutNullStreams>()
 
-function handleRequest(request: Numbered<LauncherRequest>): void {
+function handleRequest(request: MessageWithRunId<GitLauncherRequest>): void {
   const git = running.get(request.id)
   // The server sends input only when it has the socket. From then on, it alone reads git's output.
   git?.stdout.destroy()
@@ -34,7 +34,7 @@ function handleRequest(request: Numbered<LauncherRequest>): void {
   else git?.stdin.end()
 }
 
-async function launch(id: number, args: readonly string[], { cwd, env }: GitContext): Promise<void> {
+async function launch(id: number, args: readonly string[], { cwd, env }: GitProcessContext): Promise<void> {
   try {
     // In a process group of its own, so that the programs that it starts can be killed with it.
     const git = spawn('/bin/sh', ['-c', WAIT_THEN_EXEC, 'sh', ...args], { cwd, env, detached: true })
@@ -44,7 +44,7 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCont
     git.stdin.on('error', () => undefined)
     report({ id, kind: 'output' }, git.stdout as Socket)
     report({ id, kind: 'started', pid: git.pid })
-    git.once('exit', () => killGroup(git.pid))
+    git.once('exit', () => killProcessGroup(git.pid))
     const [[code, signal], stderr] = await Promise.all([once(git, 'exit'), readTail(git.stderr)])
     report({ id, kind: 'exited', code, signal, stderr })
   } catch (error) {
@@ -54,7 +54,7 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCont
   }
 }
 
-function report(message: Numbered<LauncherReport>, socket?: Socket): void {
+function report(message: MessageWithRunId<GitLauncherEvent>, socket?: Socket): void {
   // Sending fails only if the server is gone, which ends this process. Without `keepOpen`, Node.js would resend a
   // socket that did not arrive, and crash if that succeeded.
   process.send?.(message, socket, { keepOpen: true }, () => undefined)
@@ -75,5 +75,5 @@ process.on('message', handleRequest)
 // The event `disconnect` never comes if the server dies while a socket is on its way to it.
 setInterval(() => process.connected || process.exit(), WATCH_MS)
 process.on('exit', () => {
-  for (const git of running.values()) killGroup(git.pid)
+  for (const git of running.values()) killProcessGroup(git.pid)
 })

@@ -1,5 +1,5 @@
 /** Kills the leader of a process group and the processes that it started. */
-export function killGroup(pid: number | undefined): void {
+export function killProcessGroup(pid: number | undefined): void {
   if (pid === undefined) return
   try {
     process.kill(-pid, 'SIGKILL')

@@ -2,12 +2,18 @@ import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../../base/errors.ts'
-import { killGroup } from './kill-group.ts'
-import type { GitContext, GitExit, LauncherReport, LauncherRequest, Numbered } from './messages.ts'
+import { killProcessGroup } from './kill-group.ts'
+import type {
+  GitExitStatus,
+  GitLauncherEvent,
+  GitLauncherRequest,
+  GitProcessContext,
+  MessageWithRunId,
+} from './messages.ts'
 
 const PROGRAM = new URL(import.meta.url.endsWith('.ts') ? './git-launcher.ts' : './git-launcher.js', import.meta.url)
 
-export interface LauncherLimits {
+export interface GitLauncherTimeouts {
   /** A launcher without work exits after this time, and the next git starts another one. */
   readonly idleMs: number
   /** A launcher is replaced if it takes longer to report that a git has started, or that a killed one has ended. */
@@ -15,11 +21,11 @@ export interface LauncherLimits {
 }
 
 /** A git that the launcher has started. */
-export interface LaunchedGit {
+export interface LaunchedGitProcess {
   /** Its standard output. The caller destroys it. */
   readonly output: Socket
   /** @throws MirrorError `GIT_UNAVAILABLE` if the launcher was lost. Git is killed then. */
-  readonly exit: Promise<GitExit>
+  readonly exit: Promise<GitExitStatus>
   /** Writes to its standard input. */
   write(bytes: Uint8Array | string): void
   /** Closes its standard input. */
@@ -30,7 +36,7 @@ export interface LaunchedGit {
 
 interface Run {
   readonly started: PromiseWithResolvers<Socket>
-  readonly exited: PromiseWithResolvers<GitExit>
+  readonly exited: PromiseWithResolvers<GitExitStatus>
   output?: Socket | undefined
   pid?: number
   /** Runs while a report is due. */
@@ -38,19 +44,19 @@ interface Run {
 }
 
 /** The server's side of the program `git-launcher.ts`. It keeps this process alive only while a git runs. */
-export class Launcher {
-  readonly #limits: LauncherLimits
+export class GitProcessLauncher {
+  readonly #limits: GitLauncherTimeouts
   readonly #runs = new Map<number, Run>()
   #child: ChildProcess | undefined
   #idle: NodeJS.Timeout | undefined
   #count = 0
 
-  constructor(limits: LauncherLimits) {
+  constructor(limits: GitLauncherTimeouts) {
     this.#limits = limits
   }
 
   /** Starts git, and first the launcher if there is none. @throws MirrorError `GIT_UNAVAILABLE` */
-  async start(args: readonly string[], { cwd, env }: GitContext): Promise<LaunchedGit> {
+  async start(args: readonly string[], { cwd, env }: GitProcessContext): Promise<LaunchedGitProcess> {
     this.#child ??= this.#open()
     this.#child.ref()
     clearTimeout(this.#idle)
@@ -71,7 +77,9 @@ export class Launcher {
   #open(): ChildProcess {
     const child = forkLauncher()
     child.channel?.unref()
-    child.on('message', (report: Numbered<LauncherReport>, socket) => this.#onReport(report, socket as Socket))
+    child.on('message', (report: MessageWithRunId<GitLauncherEvent>, socket) =>
+      this.#onReport(report, socket as Socket),
+    )
     child.on('error', (error) => child === this.#child && this.#abandon(`cannot be started (${error.message})`))
     child.on(
       'exit',
@@ -80,7 +88,7 @@ export class Launcher {
     return child
   }
 
-  #send(request: Numbered<LauncherRequest>): void {
+  #send(request: MessageWithRunId<GitLauncherRequest>): void {
     // Sending fails only if the launcher is gone, which its events report.
     if (this.#runs.has(request.id) && this.#child?.connected) this.#child.send(request, () => undefined)
   }
@@ -88,7 +96,7 @@ export class Launcher {
   #kill(id: number): void {
     const run = this.#runs.get(id)
     if (run === undefined) return
-    killGroup(run.pid)
+    killProcessGroup(run.pid)
     this.#expectReport(run)
   }
 
@@ -97,7 +105,7 @@ export class Launcher {
     run.timer = setTimeout(() => this.#abandon('does not respond'), this.#limits.replyMs)
   }
 
-  #onReport(report: Numbered<LauncherReport>, socket: Socket | undefined): void {
+  #onReport(report: MessageWithRunId<GitLauncherEvent>, socket: Socket | undefined): void {
     const run = this.#runs.get(report.id)
     if (run === undefined) socket?.destroy()
     else if (report.kind === 'output') run.output = socket
@@ -127,10 +135,10 @@ export class Launcher {
   #fail(id: number, reason: string): void {
     const run = this.#runs.get(id)
     if (run === undefined) return
-    const error = gitUnavailable(reason)
+    const error = gitUnavailableError(reason)
     // No one has the socket before git has started.
     if (run.pid === undefined) run.output?.destroy()
-    killGroup(run.pid)
+    killProcessGroup(run.pid)
     run.started.reject(error)
     run.exited.reject(error)
     this.#forget(id)
@@ -149,7 +157,7 @@ export class Launcher {
 }
 
 /** For a fault of this machine, which says nothing about a repository. */
-export function gitUnavailable(reason: string, cause?: unknown): MirrorError<'GIT_UNAVAILABLE'> {
+export function gitUnavailableError(reason: string, cause?: unknown): MirrorError<'GIT_UNAVAILABLE'> {
   const advice =
     'Try again. If the error persists, check that the mirror may execute git and has enough memory, processes and open files, and restart it'
   return new MirrorError('GIT_UNAVAILABLE', `this mirror could not run git: ${reason}. ${advice}`, { reason }, cause)
@@ -167,6 +175,6 @@ function forkLauncher(): ChildProcess {
       detached: true,
     })
   } catch (error) {
-    throw gitUnavailable(`the process that starts it cannot be started (${(error as Error).message})`, error)
+    throw gitUnavailableError(`the process that starts it cannot be started (${(error as Error).message})`, error)
   }
 }

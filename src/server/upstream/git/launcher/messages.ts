@@ -1,12 +1,12 @@
 /** All environment variables of a process. It inherits none of ours. */
-export type Environment = Readonly<Record<string, string>>
+export type GitEnvironment = Readonly<Record<string, string>>
 
-export interface GitContext {
+export interface GitProcessContext {
   readonly cwd: string
-  readonly env: Environment
+  readonly env: GitEnvironment
 }
 
-export interface GitExit {
+export interface GitExitStatus {
   /** Null if a signal ended it. */
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
@@ -15,8 +15,8 @@ export interface GitExit {
 }
 
 /** What the server requests from the launcher for one git. `write` and `end` are for its standard input. */
-export type LauncherRequest =
-  | ({ readonly kind: 'start'; readonly args: readonly string[] } & GitContext)
+export type GitLauncherRequest =
+  | ({ readonly kind: 'start'; readonly args: readonly string[] } & GitProcessContext)
   | { readonly kind: 'write'; readonly bytes: Uint8Array | string }
   | { readonly kind: 'end' }
 
@@ -24,11 +24,11 @@ export type LauncherRequest =
  * What the launcher reports of one git. `output` brings the socket of its standard output. Node.js drops that report
  * if the server has no free file descriptor, so `started` follows on its own.
  */
-export type LauncherReport =
+export type GitLauncherEvent =
   | { readonly kind: 'output' }
   | { readonly kind: 'started'; readonly pid: number }
-  | ({ readonly kind: 'exited' } & GitExit)
+  | ({ readonly kind: 'exited' } & GitExitStatus)
   | { readonly kind: 'failed'; readonly reason: string }
 
 /** A message with the id of the git run that it concerns. */
-export type Numbered<Message> = Message & { readonly id: number }
+export type MessageWithRunId<Message> = Message & { readonly id: number }
