@@ -25,13 +25,13 @@ const LARGE = [
   'test/client/prepare.slow.test.ts',
   'test/operator/e2e/weekly-transfers/**/*.test.ts',
   'test/server/chaos/**/*.test.ts',
-  'test/server/e2e/clients/as-direct.test.ts',
+  'test/server/e2e/clients/parity-with-origin.test.ts',
   'test/server/e2e/clients/big-provider.test.ts',
-  'test/server/e2e/modules/large.test.ts',
+  'test/server/e2e/modules/large-modules.test.ts',
   'test/server/e2e/resources/memory.test.ts',
   'test/server/e2e/resources/overload.test.ts',
   'test/server/e2e/resources/space-eviction.test.ts',
-  'test/server/fleet/memory.test.ts',
+  'test/server/fleet/memory-s3.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/in-house/clients.slow.test.ts',
@@ -67,25 +67,25 @@ const LONG = [
 
 /** Repeated with OpenTofu, which can differ from Terraform here. Other tests run once, with the first client. */
 const CLIENT_TESTS = [
-  'test/server/access/clients.slow.test.ts',
-  'test/server/access/printed-forms.slow.test.ts',
+  'test/server/access/terraform-credentials.slow.test.ts',
+  'test/server/access/client-config-output.slow.test.ts',
   'test/server/e2e/clients/!(old-terraform|outage|registry-tools|tampering|trust).test.ts',
-  'test/server/e2e/git/closed-network.test.ts',
-  'test/server/e2e/modules/as-direct.test.ts',
-  'test/server/e2e/modules/cli.test.ts',
-  'test/server/e2e/provider-registry/cli.test.ts',
+  'test/server/e2e/git/air-gapped.test.ts',
+  'test/server/e2e/modules/parity-with-origin.test.ts',
+  'test/server/e2e/modules/terraform-init.test.ts',
+  'test/server/e2e/provider-registry/terraform-commands.test.ts',
   'test/docs/troubleshooting.test.ts',
 ]
 
 /** Repeated with each additional version of Terraform. */
 const VERSION_TESTS = [
-  'test/server/access/clients.slow.test.ts',
-  'test/server/e2e/clients/as-direct.test.ts',
+  'test/server/access/terraform-credentials.slow.test.ts',
+  'test/server/e2e/clients/parity-with-origin.test.ts',
   'test/server/e2e/clients/install.test.ts',
   'test/server/e2e/clients/lock.test.ts',
-  'test/server/e2e/git/closed-network.test.ts',
-  'test/server/e2e/modules/as-direct.test.ts',
-  'test/server/e2e/provider-registry/cli.test.ts',
+  'test/server/e2e/git/air-gapped.test.ts',
+  'test/server/e2e/modules/parity-with-origin.test.ts',
+  'test/server/e2e/provider-registry/terraform-commands.test.ts',
 ]
 
 /** So that no worker is left alone with a long file at the end. */

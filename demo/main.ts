@@ -1,9 +1,9 @@
 import { writeFile } from 'node:fs/promises'
-import { DemoDirectory } from './folder.ts'
+import { DemoDirectory } from './demo-directory.ts'
 import { DEMO_HELP, type DemoOptions, parseDemoOptions } from './options.ts'
 import { DemoScreen, shouldUseColors, supportsUnicode } from './screen.ts'
-import { BrokenPromise, runDemoWalkthrough } from './story.ts'
 import { renderTerminalSvg } from './svg.ts'
+import { BrokenPromise, runDemoWalkthrough } from './walkthrough.ts'
 
 /**
  * `npm run demo` shows what Terramirror does, with real programs on this machine. See `options.ts` for the usage and

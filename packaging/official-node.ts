@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import manifest from '../package.json' with { type: 'json' }
-import type { SigningKey } from '../src/terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../src/terraform/protocol/unverified-release.ts'
 import { parseSha256Sums } from '../src/terraform/verify/sha256sums.ts'
 import { verifySignature } from '../src/terraform/verify/signature.ts'
 import { computeFileSha256 } from './archive.ts'

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../src/base/runtime/packed-node.ts'
+import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../src/base/runtime/bundled-node.ts'
 
 /** `npm start`: runs the built mirror with its memory settings. They only take effect in a new process. */
 const program = join(import.meta.dirname, '..', 'dist', 'terramirror.js')

@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import { Command } from 'commander'
-import { PROJECT_ROOT_URL } from './base/runtime/project-folder.ts'
+import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
 import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
 import { addClientConfigCommand } from './client/commands/client-config.ts'
 import { findDefaultMirrorUrl } from './client/login/default-mirror.ts'

@@ -40,7 +40,8 @@ const LAYERS = [
 /** The files that build a part of the server without starting it. */
 const PASSIVE_SERVER =
   /^server\/(startup\/(origin-upstreams|bucket-location|admin-token|health-check|signed-export)|listener\/malformed-requests)\./
-const UPSTREAM_INTERFACES = /^server\/upstream\/(provider-upstream|module-upstream|parent-upstream|repository-copies)\./
+const UPSTREAM_INTERFACES =
+  /^server\/upstream\/(provider-upstream|module-upstream|parent-upstream|git-repository-store)\./
 
 /** What the tables above cannot express: no file that matches `from` imports a file for which `denies` is true. */
 const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: string) => boolean }[] = [

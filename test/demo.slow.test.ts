@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { readKey } from 'openpgp'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { formatSize } from '../demo/picture.ts'
+import { formatSize } from '../demo/traffic-diagram.ts'
 import { MIRROR_PROCESS_ENV } from './fixtures/mirror-fixture.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
 

@@ -1,4 +1,4 @@
-import { parseCliConfig } from '../terraform/hcl/client-settings.ts'
+import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
 import { formatHcl1 } from '../terraform/hcl/hcl1-format.ts'
 import { isBearerToken } from '../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'

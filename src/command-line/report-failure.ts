@@ -2,7 +2,7 @@ import { styleText } from 'node:util'
 import { isMirrorError } from '../base/errors.ts'
 import { applySourceMaps } from '../base/runtime/source-stack.ts'
 import { CommandError } from './command-error.ts'
-import { sanitizeForTerminal } from './terminal/printable.ts'
+import { sanitizeForTerminal } from './terminal/sanitize.ts'
 
 /** Prints the message of our own errors, and the stack of any other error. */
 export function printCommandFailure(error: unknown): void {

@@ -1,8 +1,8 @@
 import { CommandError } from './command-error.ts'
-import { InterruptHandler } from './interruption.ts'
+import { InterruptHandler } from './interrupt-handler.ts'
 import { printNotice } from './terminal/output.ts'
 import { formatByteProgress, formatProgressBar, formatRateAndEta } from './terminal/progress.ts'
-import { TransferRateMeter } from './terminal/rate.ts'
+import { TransferRateMeter } from './terminal/transfer-rate-meter.ts'
 
 const REDRAW_MS = 200
 const LINE_MS = 10_000

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isLoopback } from '../base/net/loopback.ts'
 import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
-import { listenHostSchema } from './address-kinds.ts'
+import { listenHostSchema } from './address-schemas.ts'
 import { tokenDigestSchema, tokenExpirySchema, tokenNameSchema } from './token-schema.ts'
 import {
   bearerTokenSchema,
@@ -10,7 +10,7 @@ import {
   falseAsOffSchema,
   integerSettingSchema,
   nullAsEmptySchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 const DEFAULT_PORT = 8444
 const WRONG_ADDRESSES = 'the role publish needs a list of addresses, and no other role takes one'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { hostAndPortSchema } from './address-kinds.ts'
+import { hostAndPortSchema } from './address-schemas.ts'
 import { adminRoleSchema } from './admin-schema.ts'
 import { tokenDigestSchema, tokenExpirySchema, tokenNameSchema } from './token-schema.ts'
 import {
@@ -10,7 +10,7 @@ import {
   integerSettingSchema,
   nonNullSchema,
   nullAsEmptySchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 /** Which clients may use the mirror. */
 export type AuthConfig = z.output<ReturnType<typeof authSectionSchema>>

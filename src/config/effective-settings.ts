@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { redactConfig } from './describe.ts'
+import { redactConfig } from './redact-config.ts'
 import { type Config, createConfigSectionsSchema } from './schema.ts'
 import { findSchemaAtPath } from './schema-path.ts'
 import { formatExactByteSize, formatExactDuration } from './units.ts'

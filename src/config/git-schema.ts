@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { REPOSITORY_GLOB_SYNTAX } from '../terraform/protocol/repository-address.ts'
-import { hostAndPortSchema } from './address-kinds.ts'
-import { booleanSettingSchema, enumSettingSchema } from './value-kinds.ts'
+import { hostAndPortSchema } from './address-schemas.ts'
+import { booleanSettingSchema, enumSettingSchema } from './value-schemas.ts'
 
 // Both are printed in YAML, shell scripts and git's configuration without escaping.
 const BASE_URL = /^(?:https:\/\/|ssh:\/\/\w[\w.-]*@)[\w[][\w.:[\]-]*\/(?:[\w.~%-]+\/)*$/

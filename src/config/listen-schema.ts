@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { certificateNameSchema, ipOrCidrSchema, listenHostSchema } from './address-kinds.ts'
+import { certificateNameSchema, ipOrCidrSchema, listenHostSchema } from './address-schemas.ts'
 import {
   booleanSettingSchema,
   enumSettingSchema,
@@ -7,7 +7,7 @@ import {
   falseAsOffSchema,
   integerSettingSchema,
   optionalSectionSchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 /** Where clients connect, and with which certificate. */
 export function listenSectionSchema(path: FilePathSchema) {

@@ -5,7 +5,7 @@ import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { describeErrno, getErrnoCode } from '../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../base/files/text-file.ts'
-import { isProxyUrl } from './address-kinds.ts'
+import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
@@ -16,7 +16,7 @@ import { reportPolicyWarnings } from './policy-warnings.ts'
 import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
 import { findSchemaAtPath, formatSettingPath, type SettingPath, unwrapSchema } from './schema-path.ts'
 import { type ConfigProblem, listConfigProblems } from './schema-problems.ts'
-import { bearerTokenSchema } from './value-kinds.ts'
+import { bearerTokenSchema } from './value-schemas.ts'
 
 /** Sections whose keys are hosts. */
 const HOST_SECTIONS = ['origins', 'hosts']

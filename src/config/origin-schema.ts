@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { baseUrlSchema, hostAndPortSchema, hostSchema } from './address-kinds.ts'
-import { parseHostOrIpPattern } from './host-key.ts'
+import { baseUrlSchema, hostAndPortSchema, hostSchema } from './address-schemas.ts'
+import { parseHostOrIpPattern } from './host-setting.ts'
 import type { ReportConfigProblem } from './schema-path.ts'
 import {
   basicAuthSchema,
@@ -9,7 +9,7 @@ import {
   enumSettingSchema,
   type FilePathSchema,
   optionalSectionSchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 type OriginFields = z.output<ReturnType<typeof originFieldsSchema>>
 

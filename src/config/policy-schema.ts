@@ -6,8 +6,8 @@ import { formatProviderAddress } from '../terraform/protocol/provider-address.ts
 import { REPOSITORY_GLOB_SYNTAX } from '../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion, type Version } from '../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint } from '../terraform/protocol/versions/version-constraint.ts'
-import { parseHostOrIp } from './host-key.ts'
-import { booleanSettingSchema, durationSettingSchema, nonNullSchema, nullAsEmptySchema } from './value-kinds.ts'
+import { parseHostOrIp } from './host-setting.ts'
+import { booleanSettingSchema, durationSettingSchema, nonNullSchema, nullAsEmptySchema } from './value-schemas.ts'
 
 const YEAR = 365 * 86_400_000
 const PROVIDERS = 'providers such as "*/hashicorp/aws", "*/hashicorp/*" or registry.acme.example/*/*'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { durationSettingSchema, integerSettingSchema, MS_PER_DAY, nullAsEmptySchema } from './value-kinds.ts'
+import { durationSettingSchema, integerSettingSchema, MS_PER_DAY, nullAsEmptySchema } from './value-schemas.ts'
 
 /** Which new versions are fetched before a client requests them. */
 export function prefetchSectionSchema() {

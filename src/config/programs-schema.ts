@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { PROGRAM_NAMES } from '../terraform/protocol/programs.ts'
-import { baseUrlSchema } from './address-kinds.ts'
-import { booleanSettingSchema, type FilePathSchema, nullAsEmptySchema } from './value-kinds.ts'
+import { baseUrlSchema } from './address-schemas.ts'
+import { booleanSettingSchema, type FilePathSchema, nullAsEmptySchema } from './value-schemas.ts'
 
 /** Where the programs come from, if not from their vendors. */
 export function programsSectionSchema(path: FilePathSchema) {

@@ -3,12 +3,12 @@ import { z } from 'zod'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { findProgramByHost } from '../terraform/protocol/programs.ts'
-import { hostMapSchema, hostSchema, mirrorUrlSchema } from './address-kinds.ts'
+import { hostMapSchema, hostSchema, mirrorUrlSchema } from './address-schemas.ts'
 import { adminSectionSchema, resolveAdminConfig } from './admin-schema.ts'
 import { validateAuthConfig } from './auth-rules.ts'
 import { authSectionSchema } from './auth-schema.ts'
 import { gitHostSchema, validateGitIncludePatterns } from './git-schema.ts'
-import { parseHostOrIp, parseRegistryHost, parseRegistryHostPattern } from './host-key.ts'
+import { parseHostOrIp, parseRegistryHost, parseRegistryHostPattern } from './host-setting.ts'
 import { listenSectionSchema } from './listen-schema.ts'
 import {
   expiredKeyPolicySchema,
@@ -37,7 +37,7 @@ import {
   nullAsEmptySchema,
   optionalSectionSchema,
   sizeSettingSchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 const HOUR = 3_600_000
 /** Most providers at registry.opentofu.org have no key, and OpenTofu itself accepts them. */

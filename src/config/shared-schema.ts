@@ -1,12 +1,12 @@
 import { z } from 'zod'
-import { baseUrlSchema } from './address-kinds.ts'
+import { baseUrlSchema } from './address-schemas.ts'
 import {
   durationSettingSchema,
   enumSettingSchema,
   type FilePathSchema,
   sizeSettingSchema,
   textSettingSchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 const HOUR = 3_600_000
 /** Wider than AWS's rules: other servers accept uppercase letters, underscores, and Ceph's `TENANT:BUCKET`. */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { mirrorUrlSchema } from './address-kinds.ts'
+import { mirrorUrlSchema } from './address-schemas.ts'
 import type { ReportConfigProblem } from './schema-path.ts'
-import type { FilePathSchema } from './value-kinds.ts'
+import type { FilePathSchema } from './value-schemas.ts'
 
 /** The mirror from which a sidecar fetches everything. */
 export function parentSectionSchema(path: FilePathSchema) {

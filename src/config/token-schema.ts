@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { MS_PER_DAY } from './value-kinds.ts'
+import { MS_PER_DAY } from './value-schemas.ts'
 
 /** The name of a token, as the log and the audit show it. */
 export function tokenNameSchema() {

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
-import { nonNullSchema } from './value-kinds.ts'
+import { nonNullSchema } from './value-schemas.ts'
 
 /** Whether an entry of `trustedExportKeysSchema` is the key itself, and not the path of a file. */
 export function isInlinePgpKey(entry: string): boolean {

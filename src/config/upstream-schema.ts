@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { proxySettingSchema } from './address-kinds.ts'
+import { proxySettingSchema } from './address-schemas.ts'
 import {
   booleanSettingSchema,
   durationSettingSchema,
@@ -9,7 +9,7 @@ import {
   optionalSectionSchema,
   sizeSettingSchema,
   textSettingSchema,
-} from './value-kinds.ts'
+} from './value-schemas.ts'
 
 /** How the mirror connects to origins. */
 export function upstreamSectionSchema(path: FilePathSchema) {

@@ -8,7 +8,7 @@ import { sendHttpRequest } from '../base/net/http-transport.ts'
 import type { AdminListenAddress } from '../config/admin-schema.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { getLocalListenerRequestOptions } from '../server/startup/health-check.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 import { checkPortAvailable } from './public-listener.ts'
 

@@ -4,10 +4,10 @@ import { type ProviderAddress, parseProviderAddressText } from '../terraform/pro
 import type { AccessCheckInputs } from './access/access-checks.ts'
 import { detectAuthMode, trySignInWithToken } from './access/sign-in.ts'
 import { type SampleCachedPackage, sampleCachedPackages } from './cached-package.ts'
-import type { DoctorContext } from './check-context.ts'
-import { parseErrorResponse, parseProbeResponseJson, probeMirrorUrl } from './client-view.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
-import { type ProbeCredentials, type ProbeResponse, sendProbeRequest } from './mirror-request.ts'
+import { parseErrorResponse, parseProbeResponseJson, probeMirrorUrl } from './mirror-probe.ts'
+import { type ProbeCredentials, type ProbeResponse, sendProbeRequest } from './probe-request.ts'
 
 /** Where to request metadata, and with which credentials. Like clients, we request archives without credentials. */
 interface ProbeOptions {

@@ -1,11 +1,11 @@
-import { awaitUnlessAborted } from '../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError } from '../base/errors.ts'
 import type { SharedBucketConfig } from '../config/shared-schema.ts'
 import { resolveBucketLocation } from '../server/startup/bucket-location.ts'
 import { probeBucket } from '../server/store/bucket/bucket-probe.ts'
 import { FleetKeyring } from '../server/store/bucket/fleet-keys.ts'
 import { openS3Bucket } from '../server/store/bucket/s3-bucket.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Tries everything that a replica does with the bucket, on one object that it deletes again. */

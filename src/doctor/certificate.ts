@@ -10,7 +10,7 @@ import {
   listRequiredCertificateNames,
   normalizeCertificateName,
 } from '../base/tls/certificate-names.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 import { checkCertificateChain } from './go-certificate.ts'
 import { readGoRootCertificates } from './go-roots.ts'

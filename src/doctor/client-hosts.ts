@@ -1,7 +1,7 @@
 import { parseOrUndefined } from '../base/errors.ts'
-import type { HostBlock } from '../terraform/hcl/client-settings.ts'
+import type { HostBlock } from '../terraform/hcl/cli-config.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
-import type { CliConfigFindings, LoadedCliConfigFile } from './client-rule.ts'
+import type { CliConfigFindings, LoadedCliConfigFile } from './cli-config-file.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createFindingFactory('client file')

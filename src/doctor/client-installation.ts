@@ -1,4 +1,4 @@
-import type { InstallationMethod, ProviderInstallationBlock } from '../terraform/hcl/client-settings.ts'
+import type { InstallationMethod, ProviderInstallationBlock } from '../terraform/hcl/cli-config.ts'
 import type { StringWithLine } from '../terraform/hcl/hcl1-values.ts'
 import {
   formatInstallationPattern,
@@ -7,7 +7,7 @@ import {
   removeRedundantPatterns,
 } from '../terraform/hcl/provider-patterns.ts'
 import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
-import type { CliConfigFindings, LoadedCliConfigFile } from './client-rule.ts'
+import type { CliConfigFindings, LoadedCliConfigFile } from './cli-config-file.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createFindingFactory('client file')

@@ -55,7 +55,7 @@ export function addDoctorCommand(program: Command): void {
 async function runDoctor(options: Options, command: Command): Promise<void> {
   const { config: file, set, clientConfig: clientFile, offline: isOffline, provider: providers, json } = options
   // The checks use parts of the server, which other commands should not load.
-  const { runDiagnostics, isFullProviderAddress } = await import('./examination.ts')
+  const { runDiagnostics, isFullProviderAddress } = await import('./diagnostics.ts')
   if (!providers.every(isFullProviderAddress))
     throw usageError('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
   const baseUrl = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl)

@@ -5,7 +5,7 @@ import { getErrnoCode } from '../base/files/storage-error.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { DATA_DIRECTORY_FORMAT } from '../server/store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../server/store/disk/file-systems.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** One of the mirror's directories, with its display name and its setting. */

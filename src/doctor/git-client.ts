@@ -9,9 +9,9 @@ import { getTrustDirectory } from '../base/tls/tls-identity.ts'
 import { checksOutLfsFiles, LIST_LFS_FILTERS_ARGS } from '../terraform/protocol/git-lfs.ts'
 import { listGitUrlPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { sendProbeRequest } from './mirror-request.ts'
+import { sendProbeRequest } from './probe-request.ts'
 
 /** A placeholder for any repository on a host. */
 const SAMPLE_REPOSITORY = 'owner/name.git'

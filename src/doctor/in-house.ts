@@ -8,7 +8,7 @@ import { getModuleSizeLimits } from '../server/startup/origin-upstreams.ts'
 import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress } from '../terraform/protocol/item-address.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 
 type OpenedDirectory = Awaited<ReturnType<typeof openOriginDirectory>>

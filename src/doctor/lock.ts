@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/folder-lock.ts'
+import { LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/directory-lock.ts'
 import {
   createLockHolder,
   isCopiedLock,
@@ -8,7 +8,7 @@ import {
   isLockHolderLocal,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Which process writes to the data directory. `elsewhere` is a process on another machine or in another container. */

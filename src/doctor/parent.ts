@@ -2,7 +2,7 @@ import { isMirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CLIENT_PROFILE_PATH, ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 import { openDoctorUpstreams } from './origins.ts'
 

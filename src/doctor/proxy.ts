@@ -1,8 +1,8 @@
 import { connect } from 'node:net'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import { getUnbracketedHostname } from '../base/net/authority.ts'
+import { getUnbracketedHostname } from '../base/net/host-port.ts'
 import { createProxySelector } from '../base/net/proxy.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Checks that the upstream proxy accepts connections. Each origin's check reports whether the proxy allows it. */

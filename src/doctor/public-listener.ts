@@ -1,12 +1,12 @@
 import { createServer } from 'node:net'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import { toBindAddress, toLocalConnectAddress } from '../config/address-kinds.ts'
+import { toBindAddress, toLocalConnectAddress } from '../config/address-schemas.ts'
 import type { Config } from '../config/schema.ts'
 import { findHealthProblem } from '../server/startup/health-check.ts'
-import type { DoctorContext } from './check-context.ts'
-import { isHealthyResponse } from './client-view.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { sendProbeRequest } from './mirror-request.ts'
+import { isHealthyResponse } from './mirror-probe.ts'
+import { sendProbeRequest } from './probe-request.ts'
 
 /** Checks that the mirror responds on its port or, if it is stopped, that it could listen there. */
 export async function checkPublicListener(

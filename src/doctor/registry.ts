@@ -1,6 +1,6 @@
 import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
 import type { ProviderReleaseQuery, ProviderUpstream } from '../server/upstream/provider-upstream.ts'
-import { METADATA_TIMEOUT_MS } from '../terraform/protocol/document-limit.ts'
+import { METADATA_TIMEOUT_MS } from '../terraform/protocol/metadata-timeout.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../terraform/protocol/provider-versions.ts'

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { findConfigFile } from '../config/config-file.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const OTHERS = 0o007

@@ -6,8 +6,7 @@ import { parseJson } from '../base/json.ts'
 import { pluralize } from '../base/plural.ts'
 import { suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
 import { prepareExportVerification, readTrustedExportKeys } from '../server/startup/signed-export.ts'
-import { invalidExportError } from '../server/store/directory-entry.ts'
-import { unpackExportArchive } from '../server/store/disk/directory-archive.ts'
+import { unpackExportArchive } from '../server/store/disk/export-archive.ts'
 import { recordFilePath } from '../server/store/disk/record-path.ts'
 import {
   findImportedSeedFile,
@@ -17,8 +16,9 @@ import {
   SeedImportRecord,
   statSeedFile,
 } from '../server/store/disk/seed-files.ts'
+import { invalidExportError } from '../server/store/export-entry.ts'
 import { findSignatureFiles, readSignatureFiles } from '../terraform/verify/signature-files.ts'
-import type { DoctorContext } from './check-context.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createFindingFactory('seed')

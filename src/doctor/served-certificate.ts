@@ -2,8 +2,8 @@ import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { readCertificates } from '../base/net/ca-certificates.ts'
-import { toLocalConnectAddress } from '../config/address-kinds.ts'
-import type { DoctorContext } from './check-context.ts'
+import { toLocalConnectAddress } from '../config/address-schemas.ts'
+import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Checks that the running mirror serves the certificate in its certificate file. */

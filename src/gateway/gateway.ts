@@ -4,8 +4,8 @@ import { MirrorError } from '../base/errors.ts'
 import { createLog, type LogOptions } from '../base/log.ts'
 import { GatewayController } from './controller.ts'
 import { GatewayDataPlane } from './data-plane/data-plane.ts'
-import { loadKubeConnectionConfig } from './kubernetes/api-access.ts'
 import { KubeApiClient } from './kubernetes/api-client.ts'
+import { loadKubeConnectionConfig } from './kubernetes/connection-config.ts'
 import type { GatewaySettings } from './settings.ts'
 
 /** Running downloads get this long when the gateway stops. */

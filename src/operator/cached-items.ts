@@ -1,11 +1,11 @@
 import type { z } from 'zod'
-import { API_COLLECTION_BY_KIND, CachedItemPage, type UncachedItem } from '../admin-api/stock.ts'
+import { API_COLLECTION_BY_KIND, CachedItemPage, type UncachedItem } from '../admin-api/inventory.ts'
 import { CommandError } from '../command-line/command-error.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { ITEM_ADDRESS_SYNTAX } from '../terraform/protocol/item-address.ts'
 import type { AdminClient, AdminListPage, AdminQueryParams } from './api/client.ts'
-import { TooOld } from './api/failure.ts'
-import { formatItemArgument, type ItemArgument, joinItemArguments, parseItemArgument } from './item.ts'
+import { TooOld } from './api/errors.ts'
+import { formatItemArgument, type ItemArgument, joinItemArguments, parseItemArgument } from './item-argument.ts'
 import { parseRepositoryWithoutRef } from './repository.ts'
 
 /** The cached items that match an argument. `replica` is set if they cover only one replica of a fleet. */

@@ -7,7 +7,7 @@ import { writeAtomically } from '../base/files/replace-file.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CommandError } from '../command-line/command-error.ts'
-import { parseMirrorDirectoryPath } from '../terraform/protocol/mirror-folder.ts'
+import { parseMirrorDirectoryPath } from '../terraform/protocol/mirror-directory.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
 /** `index.json` or `VERSION.json` of a provider. */

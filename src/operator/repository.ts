@@ -1,4 +1,4 @@
-import { type CachedRepository, CachedRepositoryPage } from '../admin-api/stock.ts'
+import { type CachedRepository, CachedRepositoryPage } from '../admin-api/inventory.ts'
 import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
 import {
   formatRepositoryAddress,

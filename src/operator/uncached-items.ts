@@ -2,9 +2,9 @@ import { WarmStartedResponse } from '../admin-api/warm.ts'
 import { tryOrUndefined } from '../base/errors.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import type { AdminClient } from './api/client.ts'
-import { Refusal } from './api/failure.ts'
+import { Refusal } from './api/errors.ts'
 import { fetchCachedItems } from './cached-items.ts'
-import { formatItemArgument, type ItemArgument, parseItemArgument } from './item.ts'
+import { formatItemArgument, type ItemArgument, parseItemArgument } from './item-argument.ts'
 import { watchJob } from './job/watch.ts'
 
 /* Scripts pass the rows of `list` to other commands, and those rows include in-house versions that are not cached. */

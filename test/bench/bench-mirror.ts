@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
-import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/packed-node.ts'
+import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/bundled-node.ts'
 import { runBenchTool } from './load.ts'
-import { BENCH_REGISTRY_HOST, type OriginPorts } from './origin-files.ts'
-import { MonitoredProcess } from './service.ts'
+import { MonitoredProcess } from './monitored-process.ts'
+import { BENCH_REGISTRY_HOST, type OriginPorts } from './static-registry-files.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 

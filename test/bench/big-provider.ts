@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { ZipFile } from 'yazl'
-import { getOriginArchivePath } from './archives.ts'
-import type { BenchEnvironment } from './stage.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
+import { getOriginArchivePath } from './cached-archives.ts'
 
 /** A provider of the size of hashicorp/aws: 700 MB, which compresses to about 150 MB. */
 export const BIG_PROVIDER = {

@@ -5,11 +5,11 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { TestGitRepository } from '../fixtures/git-source-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
-import { measureP99LatencyDuring, PROBE_REQUESTS_PER_SECOND } from './document-latency.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
 import { downloadWithCurl, runWrkLoadTest } from './load.ts'
+import { measureP99LatencyDuring, PROBE_REQUESTS_PER_SECOND } from './metadata-latency.ts'
 import { computeMedianAndRange } from './rounds.ts'
 import { type BenchReportSection, formatMeasurement, rowWithoutTarget, rowWithUpperLimit } from './row.ts'
-import type { BenchEnvironment } from './stage.ts'
 
 const GIT_HOST = 'git.example.test'
 const CLIENTS = 50

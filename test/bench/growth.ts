@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { TestLaptop, waitForProcessResult } from '../client/laptop.ts'
 import { freePorts } from '../fixtures/free-port.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
 import {
   type BenchMirror,
   countCachedPackages,
@@ -8,10 +9,9 @@ import {
   pollUntil,
   readLongestEventLoopBlock,
 } from './bench-mirror.ts'
-import { fillDataDirectory, GENERATED_PACKAGE_PLATFORMS } from './fill-data-folder.ts'
+import { fillDataDirectory, GENERATED_PACKAGE_PLATFORMS } from './fill-data-directory.ts'
 import { TERRAMIRROR_COMMAND } from './init.ts'
 import { type BenchReportSection, formatTwoSignificantDigits, rowWithoutTarget } from './row.ts'
-import type { BenchEnvironment } from './stage.ts'
 
 const MAX_PAUSE_MS = 250
 const TOKEN = 'the-admin-token-of-the-benchmark-0123456789'

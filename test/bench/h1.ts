@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { BenchEnvironment } from './bench-environment.ts'
 import { LOOP_DELAY_ENV, readLongestEventLoopBlock } from './bench-mirror.ts'
 import { BIG_PROVIDER, publishBigProvider } from './big-provider.ts'
 import { downloadWithCurl } from './load.ts'
@@ -12,7 +13,6 @@ import {
   rowWithoutTarget,
   rowWithUpperLimit,
 } from './row.ts'
-import type { BenchEnvironment } from './stage.ts'
 import { resolveToolPath } from './tools.ts'
 
 const ROUNDS = 3

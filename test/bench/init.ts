@@ -5,9 +5,9 @@ import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
 import { LOCK_FILE, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
 import { formatHostBlock, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
 import { waitForH1Hash } from './bench-mirror.ts'
 import { BIG_PROVIDER, publishBigProvider } from './big-provider.ts'
-import { BENCH_REGISTRY_HOST } from './origin-files.ts'
 import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
 import {
   type BenchReportSection,
@@ -16,7 +16,7 @@ import {
   rowWithoutTarget,
   rowWithUpperLimit,
 } from './row.ts'
-import type { BenchEnvironment } from './stage.ts'
+import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 import { resolveToolPath } from './tools.ts'
 
 export const TERRAMIRROR_COMMAND = [

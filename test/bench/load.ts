@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
-import { CLIENT_CPU } from './service.ts'
+import { CLIENT_CPU } from './monitored-process.ts'
 import { type BenchToolName, resolveToolPath } from './tools.ts'
 
 export interface WrkResult {

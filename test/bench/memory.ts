@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { BENCH_ARCHIVE_PATH, publishBenchArchive } from './archives.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
 import { waitForH1Hash } from './bench-mirror.ts'
+import { BENCH_ARCHIVE_PATH, publishBenchArchive } from './cached-archives.ts'
 import { downloadWithCurl } from './load.ts'
 import { computeMedianAndRange } from './rounds.ts'
 import { type BenchReportRow, type BenchReportSection, rowWithUpperLimit } from './row.ts'
-import type { BenchEnvironment } from './stage.ts'
 
 const REST_MS = 3_000
 const DOWNLOADS = 32

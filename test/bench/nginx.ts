@@ -2,7 +2,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { MonitoredProcess } from './service.ts'
+import { MonitoredProcess } from './monitored-process.ts'
 import { resolveToolPath } from './tools.ts'
 
 export interface NginxOptions {

@@ -4,10 +4,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { sha256Hex } from '../../src/server/store/digest.ts'
 import { formatRequiredProviders, LOCK_FILE, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
 import { formatHostBlock, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
 import { pollUntil, waitForH1Hash } from './bench-mirror.ts'
 import { PROVIDER_BINARY_BLOCK_BYTES, publishBigProvider, SMALL_PROVIDER } from './big-provider.ts'
-import { METADATA_BENCH_PLATFORMS } from './documents.ts'
-import { BENCH_REGISTRY_HOST } from './origin-files.ts'
+import { METADATA_BENCH_PLATFORMS } from './metadata-throughput.ts'
+import { endedChildrenCpuSeconds } from './monitored-process.ts'
 import { readToolVersion } from './report.ts'
 import { BenchmarkRounds } from './rounds.ts'
 import {
@@ -18,8 +19,7 @@ import {
   rowWithMinRatio,
   rowWithoutTarget,
 } from './row.ts'
-import { endedChildrenCpuSeconds } from './service.ts'
-import type { BenchEnvironment } from './stage.ts'
+import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 
 const CLIENTS = Object.entries({ Terraform: 'terraform', OpenTofu: 'tofu' } as const)
 const TTL_MS = 15_000

@@ -1,6 +1,6 @@
 import { runBenchTool } from './load.ts'
-import { BENCH_REGISTRY_HOST } from './origin-files.ts'
-import { CLIENT_CPU } from './service.ts'
+import { CLIENT_CPU } from './monitored-process.ts'
+import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 
 /** One request of `terraform init`. */
 export interface TerraformInitRequest {

@@ -1,6 +1,7 @@
 import { readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { freePort } from '../fixtures/free-port.ts'
+import type { BenchEnvironment } from './bench-environment.ts'
 import { publishBigProvider } from './big-provider.ts'
 import { downloadWithCurl, runBenchTool } from './load.ts'
 import { BenchmarkRounds } from './rounds.ts'
@@ -11,7 +12,6 @@ import {
   rowWithoutTarget,
   rowWithUpperLimit,
 } from './row.ts'
-import type { BenchEnvironment } from './stage.ts'
 
 const SEED_BYTES = 1e9
 

@@ -8,7 +8,7 @@ import { startOrigin } from '../fixtures/origin/origin.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
 import type { TestLaptop } from './laptop.ts'
-import { completeCliSignIn, createLaptopForLogin, editStoredLogin } from './signing-in.ts'
+import { completeCliSignIn, createLaptopForLogin, editStoredLogin } from './login-fixture.ts'
 
 describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
   const opened = new AsyncDisposableStack()

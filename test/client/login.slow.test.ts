@@ -14,6 +14,7 @@ import { networkMirrorConfig } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, prefers, runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
 import { formatRequiredProviders, type TestLaptop } from './laptop.ts'
+import { completeCliSignIn, createLaptopForLogin, editStoredLogin, listLoginFiles } from './login-fixture.ts'
 import {
   OIDC_CLIENT_ID,
   OIDC_DESKTOP_CLIENT,
@@ -21,7 +22,6 @@ import {
   startOidcProvider,
   type TestOidcProvider,
 } from './oidc-provider.ts'
-import { completeCliSignIn, createLaptopForLogin, editStoredLogin, listLoginFiles } from './signing-in.ts'
 
 const opened = new AsyncDisposableStack()
 let provider: TestOidcProvider

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
 import { applyReloadableSettings } from '../../src/config/reloadable.ts'
 import { matchesAddressPattern, parseAddressPattern } from '../../src/terraform/protocol/address-pattern.ts'
-import { TempSourceDirectory } from '../fixtures/archive-fixture.ts'
+import { TempSourceDirectory } from '../fixtures/temp-source-directory.ts'
 
 const sha256 = 'a'.repeat(64)
 const GITHUB = 'https://token.actions.githubusercontent.com'

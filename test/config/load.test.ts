@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../src/base/errors.ts'
-import { redactConfig } from '../../src/config/describe.ts'
 import { loadConfig } from '../../src/config/load.ts'
+import { redactConfig } from '../../src/config/redact-config.ts'
 
 let directory: string
 beforeAll(async () => {

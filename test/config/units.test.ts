@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseByteSize, parseDuration } from '../../src/config/units.ts'
-import { measureCpuMs } from '../terraform/protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../terraform/protocol/parser-assertions.ts'
 
 test('GB are powers of 1000 and GiB are powers of 1024', () => {
   expect(parseByteSize('20GB')).toBe(20_000_000_000)

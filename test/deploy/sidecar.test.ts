@@ -5,8 +5,8 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { readDocsCodeBlocks } from '../docs/guide.ts'
-import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-stage.ts'
-import { forwardConnections } from '../fixtures/lone-network.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-testbed.ts'
+import { forwardConnections } from '../fixtures/isolated-network.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../fixtures/module-client.ts'
@@ -24,7 +24,7 @@ import {
   type SimulatedContainer,
   startSimulatedPod,
   writeFiles,
-} from './pod.ts'
+} from './simulated-pod.ts'
 
 const [values, access, seedValues, sidecarLines, actionsValues] = readDocsCodeBlocks('sidecar.md', 'yaml').map((text) =>
   parse(text),

@@ -12,10 +12,10 @@ import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { bufferBody } from '../fixtures/origin/reply.ts'
 import { terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
+import { FakeCiRunner } from '../server/access/fake-ci-runner.ts'
 import { TestJwtSigningKey } from '../server/access/issuer.ts'
-import { FakeCiRunner } from '../server/access/job-runner.ts'
 import { startS3Server, TEST_AWS_ENV, TEST_BUCKET_NAME } from '../server/fleet/s3-server.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { readDocsCodeBlocks, SimulatedUserMachine } from './guide.ts'
 
 const REGISTRIES = ['registry.terraform.io', 'registry.opentofu.org'] as const

@@ -11,7 +11,7 @@ import { freePort } from '../fixtures/free-port.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { BASE_ENV } from '../programs.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const NOT_CLONED = ['node_modules', 'data', 'build', 'dist', '.git', 'test', 'coverage', 'config.yaml']

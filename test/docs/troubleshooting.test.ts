@@ -9,9 +9,9 @@ import { loadConfig } from '../../src/config/load.ts'
 import { startServer } from '../../src/server/startup/server.ts'
 import { findGitHttpBackend } from '../fixtures/origin/git-host.ts'
 import { CLIENT_UNDER_TEST, terraformAvailable } from '../fixtures/terraform-cli.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
-import { startTroubleshootingSetup, type TroubleshootingSetup } from './trouble-stage.ts'
-import { FAILURE_SCENARIOS, runFailureScenario } from './troubles.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
+import { FAILURE_SCENARIOS, runFailureScenario } from './failure-scenarios.ts'
+import { startTroubleshootingSetup, type TroubleshootingSetup } from './troubleshooting-setup.ts'
 
 /** A row of the page: what clients print in one scenario. */
 interface Row {

@@ -2,10 +2,10 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
-import type { DiagnosticsOptions } from '../../src/doctor/examination.ts'
+import type { DiagnosticsOptions } from '../../src/doctor/diagnostics.ts'
 import { findHealthProblem } from '../../src/server/startup/health-check.ts'
 import { freePort } from '../fixtures/free-port.ts'
-import { runAdminCommand } from '../fixtures/git-stage.ts'
+import { runAdminCommand } from '../fixtures/git-testbed.ts'
 import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { providerAndModuleHostBlock, recommendedCliConfig } from '../fixtures/module-client.ts'
 import type { TestOrigin } from '../fixtures/origin/origin.ts'
@@ -20,8 +20,13 @@ import {
   twoTeamsConfig,
   withTestToken,
 } from '../server/access/two-teams.ts'
-import { startRewritingProxy } from './odd-front.ts'
-import { createDoctorFixture, type DoctorConfigOverrides, type DoctorFixture, type DoctorReport } from './patient.ts'
+import {
+  createDoctorFixture,
+  type DoctorConfigOverrides,
+  type DoctorFixture,
+  type DoctorReport,
+} from './doctor-fixture.ts'
+import { startRewritingProxy } from './rewriting-proxy.ts'
 
 const RED = getTestToken('red')
 const key = new TestJwtSigningKey()

@@ -11,8 +11,8 @@ import {
   type CustomTestCertificate,
   createCustomTestCa,
   rsaKeyAlgorithm,
-} from './odd-certificates.ts'
-import { createDoctorFixture, type DoctorConfigOverrides, type DoctorReport } from './patient.ts'
+} from './custom-certificates.ts'
+import { createDoctorFixture, type DoctorConfigOverrides, type DoctorReport } from './doctor-fixture.ts'
 
 const NAME = 'mirror.example.test'
 

@@ -10,7 +10,7 @@ import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { createTokenConfig, getTestToken } from '../server/access/two-teams.ts'
-import { DoctorReport } from './patient.ts'
+import { DoctorReport } from './doctor-fixture.ts'
 
 const TOKEN = getTestToken('red')
 let origin: TestOrigin

@@ -7,7 +7,7 @@ import { loadConfig } from '../../src/config/load.ts'
 import { checkGitClient } from '../../src/doctor/git-client.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 
 const HTTPS_RULE = '[url "https://localhost:8443/git/git.acme.example/"]\n\tinsteadOf = https://git.acme.example/\n'
 const RULE = `${HTTPS_RULE}\tinsteadOf = ssh://git@git.acme.example/\n\tinsteadOf = git@git.acme.example:\n`

@@ -3,7 +3,7 @@ import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { loadKubeConnectionConfig } from '../../src/gateway/kubernetes/api-access.ts'
+import { loadKubeConnectionConfig } from '../../src/gateway/kubernetes/connection-config.ts'
 import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { PROGRAM_ENTRY_POINT } from '../programs.ts'
 

@@ -5,8 +5,8 @@ import { expect, test } from 'vitest'
 import { createLog, silentLog } from '../../src/base/log.ts'
 import { KubeApiClient } from '../../src/gateway/kubernetes/api-client.ts'
 import { KubeReflector } from '../../src/gateway/kubernetes/reflector.ts'
-import { KubeWatchCache, type WatchCacheReader } from '../../src/gateway/kubernetes/watches.ts'
-import { KubeWriteQueue } from '../../src/gateway/kubernetes/writer.ts'
+import { KubeWatchCache, type WatchCacheReader } from '../../src/gateway/kubernetes/watch-cache.ts'
+import { KubeWriteQueue } from '../../src/gateway/kubernetes/write-queue.ts'
 
 /** A fake API server whose responses the test controls, for cases that are rare or slow with a real one. */
 

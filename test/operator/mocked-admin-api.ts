@@ -1,7 +1,7 @@
 import { syncBuiltinESMExports } from 'node:module'
 import { http } from 'msw'
 import { setupServer } from 'msw/node'
-import { STUB_ADMIN_TOKEN, StubAdminRoutes } from './admin-routes.ts'
+import { STUB_ADMIN_TOKEN, StubAdminRoutes } from './stub-admin-routes.ts'
 
 /** The admin API for commands that run in this process. Requests are intercepted before they reach a socket. */
 export class MockedAdminApi extends StubAdminRoutes implements Disposable {

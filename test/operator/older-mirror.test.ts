@@ -4,10 +4,10 @@ import { createMessage, generateKey, sign } from 'openpgp'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { PurgeResult } from '../../src/admin-api/changes.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
-import { adminErrorBody, type StubRouteResponse } from './admin-routes.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { MockedAdminApi } from './mocked-admin-api.ts'
 import { SAMPLE_STATISTICS, samplePackage } from './samples.ts'
+import { adminErrorBody, type StubRouteResponse } from './stub-admin-routes.ts'
 
 let api: MockedAdminApi
 

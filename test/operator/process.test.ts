@@ -6,13 +6,13 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { CachedPackagePage } from '../../src/admin-api/inventory.ts'
 import { Job, JobWithItems } from '../../src/admin-api/jobs.ts'
-import { CachedPackagePage } from '../../src/admin-api/stock.ts'
 import { WarmStartedResponse } from '../../src/admin-api/warm.ts'
 import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { PROGRAM, QUOTED_PROGRAM } from '../programs.ts'
-import { StubAdminServer } from './admin-stand-in.ts'
 import { sampleFinishedJob, samplePackage, sampleRunningJob } from './samples.ts'
+import { StubAdminServer } from './stub-admin-server.ts'
 
 const [NODE, MAIN = ''] = PROGRAM
 const SOURCE = fileURLToPath(new URL('../../src/main.ts', import.meta.url))

@@ -1,5 +1,5 @@
+import type { CachedModule, CachedPackage } from '../../src/admin-api/inventory.ts'
 import type { Job, JobItem } from '../../src/admin-api/jobs.ts'
-import type { CachedModule, CachedPackage } from '../../src/admin-api/stock.ts'
 
 export const SAMPLE_TIMESTAMP = '2026-11-30T10:00:00.000Z'
 

@@ -16,7 +16,7 @@ import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { runsAsRoot } from '../prerequisites.ts'
-import { ARBITRARY_UID } from './stranger.ts'
+import { ARBITRARY_UID } from './process-isolation.ts'
 
 const run = promisify(execFile)
 

@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, expect, test, vi } from 'vitest'
 import { findBuildCommit } from '../../packaging/commit.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 
 const REVISION = '0123456789abcdef0123456789abcdef01234567'
 

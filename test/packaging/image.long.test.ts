@@ -12,7 +12,7 @@ import { startOrigin } from '../fixtures/origin/origin.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { readDockerfile } from './dockerfile.ts'
 import { type BuiltImage, buildImage } from './image-build.ts'
-import { ARBITRARY_UID, canUseMountNamespaces } from './stranger.ts'
+import { ARBITRARY_UID, canUseMountNamespaces } from './process-isolation.ts'
 
 /*
  * The Dockerfile, built for real and started as an engine would start it. Takes minutes, root and the registries of

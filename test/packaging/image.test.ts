@@ -20,11 +20,11 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { parse } from 'yaml'
 import { writeApplicationDirectory } from '../../packaging/application.ts'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
-import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/packed-node.ts'
+import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/bundled-node.ts'
 import { MIRROR_PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { type DockerfileStage, parseKeyValuePairs, readDockerfile } from './dockerfile.ts'
-import { ARBITRARY_UID, asUnprivilegedUser, canUseMountNamespaces, withReadOnlyMount } from './stranger.ts'
+import { ARBITRARY_UID, asUnprivilegedUser, canUseMountNamespaces, withReadOnlyMount } from './process-isolation.ts'
 
 const DOCKERFILE = join(PROJECT_ROOT, 'Dockerfile')
 

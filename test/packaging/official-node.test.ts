@@ -10,7 +10,7 @@ import { getLockedNpmPackage } from '../../packaging/lock-file.ts'
 import { getNodePackagePath } from '../../packaging/node-runtime.ts'
 import { verifyPackagedNode } from '../../packaging/official-node.ts'
 import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
-import { createTempDirectory } from '../server/store/temp-folder.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 
 const [releaser, untrustedKey] = await Promise.all([createOriginSigningKey(), createOriginSigningKey()])
 const { version } = getLockedNpmPackage(getNodePackagePath('arm64'))

@@ -13,7 +13,7 @@ import { writeOfflinePackage } from '../../packaging/package.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { withReadOnlyMount } from './stranger.ts'
+import { withReadOnlyMount } from './process-isolation.ts'
 
 const run = promisify(execFile)
 const TIME = 1_700_000_000

@@ -8,7 +8,7 @@ import { startOrigin } from '../fixtures/origin/origin.ts'
 import type { TestProviderRelease } from '../fixtures/origin/release.ts'
 import { startReleaseSite, type TestReleaseSite } from '../fixtures/release-site.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { canUseMountNamespaces } from './stranger.ts'
+import { canUseMountNamespaces } from './process-isolation.ts'
 import { WineEnvironment } from './wine.ts'
 
 /* The commands of a user's machine, in Node.js for Windows under Wine: run by `npm run test:windows`. */

@@ -11,10 +11,10 @@ import { buildRelease, releaseContainsCommit, resolveCommit, runNpmBuild } from 
 import { KNOWN_BUG_FIXES, type KnownBugFix, PREVIOUS_RELEASE } from './corrections.ts'
 import { listBehaviorChanges, type ScriptRunResult } from './differences.ts'
 import type { UpgradeTestScript } from './script.ts'
+import { type BuildsToCompare, runScriptWithBothBuilds, SCRIPT_EXTERNAL_TOOLS } from './script-runner.ts'
 import { CLIENT_UPGRADE_SCRIPTS } from './scripts/client.ts'
 import { OPERATOR_UPGRADE_SCRIPTS } from './scripts/operator.ts'
 import { PUBLISHER_UPGRADE_SCRIPTS } from './scripts/publisher.ts'
-import { type BuildsToCompare, runScriptWithBothBuilds, SCRIPT_EXTERNAL_TOOLS } from './stage.ts'
 
 const SCRIPTS = [...OPERATOR_UPGRADE_SCRIPTS, ...CLIENT_UPGRADE_SCRIPTS, ...PUBLISHER_UPGRADE_SCRIPTS]
 /** The first release with `exec` and in-house origins, which the scripts require. */

@@ -1,9 +1,9 @@
 import { LRUCache } from 'lru-cache'
 import { isMirrorError, type MirrorError } from '../errors.ts'
 import { isFresh } from '../runtime/age.ts'
+import { awaitUnlessAborted } from './await-unless-aborted.ts'
 import { settledWithin } from './deadline.ts'
 import { type InFlightWork, SingleFlight, type SingleFlightOptions } from './single-flight.ts'
-import { awaitUnlessAborted } from './until-aborted.ts'
 
 export interface RevalidationTimes {
   /** How long a cached value is used without querying its origin. */

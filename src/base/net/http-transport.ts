@@ -3,7 +3,7 @@ import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest, type R
 import { finished, type Readable } from 'node:stream'
 import { urlToHttpOptions } from 'node:url'
 import { MirrorError } from '../errors.ts'
-import { percentDecode } from './basic-login.ts'
+import { percentDecode } from './basic-auth.ts'
 import { isLoopbackUrl } from './loopback.ts'
 import { createProxySelector } from './proxy.ts'
 

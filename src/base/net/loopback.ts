@@ -1,4 +1,4 @@
-import { getUnbracketedHostname } from './authority.ts'
+import { getUnbracketedHostname } from './host-port.ts'
 
 /** True for an address that only this machine reaches. An IPv6 address has no brackets. */
 export function isLoopback(host: string): boolean {

@@ -1,7 +1,7 @@
 import { BlockList, isIP } from 'node:net'
 import { MirrorError } from '../errors.ts'
-import { getHostPort, getUnbracketedHostname, type HostPort } from './authority.ts'
-import { formatBasicAuthHeader, percentDecode, stripUrlLogin } from './basic-login.ts'
+import { formatBasicAuthHeader, percentDecode, stripUrlLogin } from './basic-auth.ts'
+import { getHostPort, getUnbracketedHostname, type HostPort } from './host-port.ts'
 import { isLocalhostName } from './loopback.ts'
 import { parseSocksProxy, type SocksProxy } from './socks.ts'
 

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
-import { getUnbracketedHostname } from './authority.ts'
-import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from './basic-login.ts'
+import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from './basic-auth.ts'
+import { getUnbracketedHostname } from './host-port.ts'
 
 const DEFAULT_PORT = '1080'
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { tryOrUndefined } from '../errors.ts'
-import { PROJECT_ROOT_URL } from './project-folder.ts'
+import { PROJECT_ROOT_URL } from './project-root.ts'
 
 /** Below the program's directory. Files, not variables, so that `exec` passes its environment on unchanged. */
 export const INSTALLED_MIRROR_FILES = { url: 'mirror/url', ca: 'mirror/ca.pem' }

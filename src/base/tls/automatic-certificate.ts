@@ -1,5 +1,5 @@
 import tls from 'node:tls'
-import type { AtomicWriteDirectory } from '../files/atomic-folder.ts'
+import type { AtomicWriteDirectory } from '../files/atomic-write-directory.ts'
 import type { Log } from '../log.ts'
 import { parseCertificates } from '../net/ca-certificates.ts'
 import type { CertificateAuthority } from './certificate-authority.ts'
@@ -12,7 +12,7 @@ import {
 } from './certificate-choice.ts'
 import { isNamePermittedByCa } from './certificate-names.ts'
 import { type CertificateKeyPair, findCertificateRenewalReason, issueServerCertificate } from './server-certificate.ts'
-import { CA_CERTIFICATE_FILE, ensurePrivateCa } from './stored-authority.ts'
+import { CA_CERTIFICATE_FILE, ensurePrivateCa } from './stored-ca.ts'
 import { DAY_MS } from './x509-library.ts'
 
 export interface AutomaticCertificateOptions {

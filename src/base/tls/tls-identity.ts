@@ -1,7 +1,7 @@
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import type { SecureContext, SecureContextOptions } from 'node:tls'
-import { AtomicWriteDirectory } from '../files/atomic-folder.ts'
+import { AtomicWriteDirectory } from '../files/atomic-write-directory.ts'
 import type { Log } from '../log.ts'
 import { AutomaticCertificate } from './automatic-certificate.ts'
 import { CertificateFileWatcher } from './certificate-files.ts'

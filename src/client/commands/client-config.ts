@@ -5,6 +5,7 @@ import { usageError } from '../../command-line/command-error.ts'
 import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { listConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
+import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
   type ClientProtocol,
@@ -20,15 +21,14 @@ import {
   type GitConfigTarget,
 } from '../../terraform/protocol/git-client-configuration.ts'
 import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
-import { formatVersionManagerSetup } from '../../terraform/protocol/installer-configuration.ts'
 import {
   type CiJobCredentials,
   findCommonAudience,
   formatCiJobYaml,
   listCiJobIdentities,
 } from '../../terraform/protocol/job-client-configuration.ts'
-import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/job-system.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
+import { formatVersionManagerSetup } from '../../terraform/protocol/version-manager-setup.ts'
 import { readLastLoginMirrorUrl } from '../login/default-mirror.ts'
 import type { CaTrustOptions } from '../mirror-trust.ts'
 import { openMirror } from '../open-mirror.ts'

@@ -11,7 +11,7 @@ import {
 } from '../built-in-mirror/local-files.ts'
 import { isLocalMirrorResponding, stopLocalMirror } from '../built-in-mirror/local-mirror.ts'
 import { tryLockDirectory } from '../directory-lock.ts'
-import { measureDirectorySize } from '../prepare/provider-store.ts'
+import { measureDirectorySize } from '../prepare/unpacked-provider-store.ts'
 import { findCacheSizeLimit } from '../user-directories.ts'
 
 /** `terramirror local`: the built-in mirror that `exec` runs in the background. */

@@ -1,5 +1,5 @@
 import { parseJsonObject } from '../../base/json.ts'
-import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/client-settings.ts'
+import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config.ts'
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
 import { readHcl1Map, readHcl1StringList } from '../../terraform/hcl/hcl1-values.ts'

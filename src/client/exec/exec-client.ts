@@ -2,7 +2,7 @@ import { CommandError } from '../../command-line/command-error.ts'
 import { printCommandFailure } from '../../command-line/report-failure.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { CommandRunner } from './child-process.ts'
-import { propagateExitStatus } from './end-like.ts'
+import { propagateExitStatus } from './propagate-exit.ts'
 import { identifyTerraformClient, runRedirectedClient } from './run-client.ts'
 import { ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 

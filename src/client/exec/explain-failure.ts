@@ -21,7 +21,7 @@ import {
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readSmallBody } from '../http-request.ts'
 import type { Forwarder } from './forwarder.ts'
-import { type ExecTrafficRecorder, type InitRequirement, mergeInitRequirements } from './traffic.ts'
+import { type ExecTrafficRecorder, type InitRequirement, mergeInitRequirements } from './traffic-recorder.ts'
 
 const TIMEOUT_MS = 5_000
 const CONCURRENCY = 6

@@ -12,7 +12,7 @@ import type { MirrorResponseStream } from '../resumed-response.ts'
 import { FORWARDER_SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
 import { findRequestedRepository, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
-import type { ExecTrafficRecorder } from './traffic.ts'
+import type { ExecTrafficRecorder } from './traffic-recorder.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =

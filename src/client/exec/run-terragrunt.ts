@@ -60,7 +60,7 @@ export async function runTerragrunt(
   const exitStatus = await runner.run(argv, { ...env, ...variables })
   // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
   if (exitStatus !== 0 && source === '') {
-    const { reportTerragruntRequirements } = await import('./terragrunt-needs.ts')
+    const { reportTerragruntRequirements } = await import('./terragrunt-requirements.ts')
     await reportTerragruntRequirements(units, { registry, session, env }).catch(() => undefined)
   }
   return exitStatus

@@ -8,7 +8,7 @@ import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { type ConnectedMirror, MirrorConnection, openMirrorConnection } from '../mirror-connection.ts'
 import { withoutGitInclude } from './git-configuration.ts'
-import type { ClientRunReport } from './traffic.ts'
+import type { ClientRunReport } from './traffic-recorder.ts'
 
 /** Names the session's directory in the environment of the command. */
 export const EXEC_SESSION_VARIABLE = 'TERRAMIRROR_SESSION'

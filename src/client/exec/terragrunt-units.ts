@@ -3,8 +3,12 @@ import { readdir } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
-import { type InitRequirements, type RemoteModuleCall, startRequirementScan } from '../../terraform/hcl/needs.ts'
-import { scanRootRequirements } from '../../terraform/hcl/root-needs.ts'
+import {
+  type InitRequirements,
+  type RemoteModuleCall,
+  startRequirementScan,
+} from '../../terraform/hcl/requirement-scan.ts'
+import { scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'

@@ -5,7 +5,7 @@ import { formatProviderAddress } from '../../terraform/protocol/provider-address
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
-import type { ProgramToInstall } from './wanted-programs.ts'
+import type { ProgramToInstall } from './requested-programs.ts'
 
 const LIMIT_MS = 5_000
 

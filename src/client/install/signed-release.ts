@@ -12,7 +12,7 @@ import {
   programChecksumsName,
   programReleaseDirectory,
 } from '../../terraform/protocol/programs.ts'
-import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { isPrerelease, sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   findExactVersion,
@@ -24,7 +24,7 @@ import {
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { listVersionPinConflicts, type ProgramToInstall } from './wanted-programs.ts'
+import { listVersionPinConflicts, type ProgramToInstall } from './requested-programs.ts'
 
 /** How many versions of a range are tried. Each may cost the mirror requests to the release site. */
 const MAX_CANDIDATES = 20

@@ -1,7 +1,7 @@
 import { isMirrorError } from '../../base/errors.ts'
 import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
 import type { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
-import { getMirrorRejectionCode, type ProviderHashFetcher } from './mirror-hashes.ts'
+import { getMirrorRejectionCode, type ProviderHashFetcher } from './provider-hash-fetcher.ts'
 
 /** An unknown `h1:` hash is compared with these platforms first. */
 const COMMON_PLATFORMS = ['linux_amd64', 'darwin_arm64', 'linux_arm64', 'windows_amd64', 'darwin_amd64']

@@ -9,7 +9,7 @@ import { formatProviderAddress } from '../../terraform/protocol/provider-address
 import { PENDING_HASH_MARKER } from '../prepare/lock-entries.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
 import { checkLockEntryHashes, type LockCompletionOptions } from './complete-entry.ts'
-import type { ProviderHashFetcher } from './mirror-hashes.ts'
+import type { ProviderHashFetcher } from './provider-hash-fetcher.ts'
 
 /** The header, or an entry. It distinguishes a renamed lock file from a `.tf` file, which may parse as empty. */
 const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[^"]+\/[^"]+"/m

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { createRenewingTokenGetter, type GetToken, TOKEN_RENEWAL_RETRY_MS } from '../token-renewal.ts'
-import { deferExitSignals, waitIfExitPending } from './held-signals.ts'
+import { deferExitSignals, waitIfExitPending } from './deferred-signals.ts'
 import { isSameAccount, LoginFile, type StoredLogin } from './stored-login.ts'
 
 /**

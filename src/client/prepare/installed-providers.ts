@@ -18,7 +18,7 @@ import {
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { fallbackIfMissing, getErrnoCode } from '../../base/files/storage-error.ts'
-import type { UnpackedProviderManifest } from './provider-store.ts'
+import type { UnpackedProviderManifest } from './unpacked-provider-store.ts'
 
 const STAGING_PREFIX = 'terramirror-'
 /** Earlier releases gave their read-only files this date. */

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RemoteModuleCall } from '../../terraform/hcl/needs.ts'
+import type { RemoteModuleCall } from '../../terraform/hcl/requirement-scan.ts'
 import { splitModuleSource } from '../../terraform/protocol/module-source-parts.ts'
 import type { ExecSession } from '../exec/session.ts'
 

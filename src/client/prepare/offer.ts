@@ -25,8 +25,8 @@ import {
 } from './lock-entries.ts'
 import { CURRENT_PLATFORM, detectClientVersion, type PreparedProvider, prepareProvider } from './prepare-provider.ts'
 import { ProviderInstallationSources, withoutTerragruntPluginCache } from './provider-sources.ts'
-import { UnpackedProviderStore } from './provider-store.ts'
 import { hasPipedVariableFile, runTrialInit, type TrialInitParts } from './trial-init.ts'
+import { UnpackedProviderStore } from './unpacked-provider-store.ts'
 import { findWrapperIncompatibility, mayBeClientWrapper } from './wrapper.ts'
 
 const PARALLEL_PROVIDERS = 6

@@ -8,14 +8,14 @@ import { findCacheSizeLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
 import { type InstalledProvider, isInstalledProviderUsable, isProviderExecutable } from './installed-providers.ts'
 import { type LockFileEntry, PENDING_HASH_MARKER } from './lock-entries.ts'
-import type { UnpackedProviderManifest, UnpackedProviderStore } from './provider-store.ts'
 import {
   fetchKnownH1Hashes,
   fetchMirrorPackageMetadata,
   fetchVerifiedH1Hash,
   type MirrorPackageMetadata,
   verifyPackageSignature,
-} from './published-package.ts'
+} from './package-metadata.ts'
+import type { UnpackedProviderManifest, UnpackedProviderStore } from './unpacked-provider-store.ts'
 
 const GO_NAMES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386', win32: 'windows' }
 const VERSION_LIMIT_MS = 10_000

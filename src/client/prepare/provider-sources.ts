@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/client-settings.ts'
+import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config.ts'
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
 import { InstallationMethodMatcher } from '../../terraform/hcl/provider-patterns.ts'

@@ -96,7 +96,7 @@ export async function runInit(
 }
 
 async function reportRequirements(init: InitCommand, { session, env, runner }: RunInitParts): Promise<void> {
-  const { readInitRequirements } = await import('./init-needs.ts')
+  const { readInitRequirements } = await import('./init-requirements.ts')
   const needs = await readInitRequirements(init, { env, session }, runner.interrupted)
   const addresses = needs.map(({ address }) => address)
   await session.addReport({ needs, bypassed: describeUnmirrored(addresses, session) })

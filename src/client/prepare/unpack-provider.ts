@@ -3,8 +3,8 @@ import { dirname, join } from 'node:path'
 import { openPromise } from 'yauzl'
 import { computeH1Hash } from '../../terraform/verify/package-h1.ts'
 import { findZipSafetyProblem, getZipEntryUnixMode } from '../../terraform/verify/package-safety.ts'
-import { StreamingZipExtractor } from './arriving-zip.ts'
-import { PORTABLE_FILE_NAME_PATTERN, type UnpackedProviderManifest } from './provider-store.ts'
+import { StreamingZipExtractor } from './streaming-zip-extractor.ts'
+import { PORTABLE_FILE_NAME_PATTERN, type UnpackedProviderManifest } from './unpacked-provider-store.ts'
 
 /**
  * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the same file modes as a

@@ -1,6 +1,6 @@
 import { createInterface } from 'node:readline/promises'
 import { usageError } from '../command-error.ts'
-import { sanitizeForTerminal } from './printable.ts'
+import { sanitizeForTerminal } from './sanitize.ts'
 
 /** @throws CommandError (usage) if there is no terminal */
 export function assertCanPrompt(): void {

@@ -1,6 +1,6 @@
 import { styleText } from 'node:util'
 import { CommandError } from '../command-error.ts'
-import { sanitizeForTerminal } from './printable.ts'
+import { sanitizeForTerminal } from './sanitize.ts'
 
 const NOTICE_AFTER_MS = 5_000
 

@@ -1,5 +1,5 @@
 import type { DoctorCheck } from '../check.ts'
-import type { DoctorContext } from '../check-context.ts'
+import type { DoctorContext } from '../doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from '../finding.ts'
 import type { ClientRouteToMirror } from './client-credentials.ts'
 import type { ClientToken } from './client-token.ts'

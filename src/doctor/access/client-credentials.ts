@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import { domainToASCII } from 'node:url'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
-import type { LoadedCliConfigFile } from '../client-rule.ts'
+import type { LoadedCliConfigFile } from '../cli-config-file.ts'
 import { createFindingFactory, type DoctorFinding } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
 import { readUrlToken, stripUrlCredentials } from './url-credentials.ts'

@@ -10,7 +10,7 @@ import { isOriginVisibleUnderPolicies } from '../../server/policy/visible-origin
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
-import type { DoctorContext } from '../check-context.ts'
+import type { DoctorContext } from '../doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
 
 /** Reports what each policy allows its callers to see. */

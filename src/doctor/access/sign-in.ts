@@ -1,15 +1,15 @@
 import { ACCESS_DENIED_CODES } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { isBearerToken } from '../../terraform/protocol/client-configuration.ts'
-import type { DoctorContext } from '../check-context.ts'
-import { parseErrorResponse } from '../client-view.ts'
+import type { DoctorContext } from '../doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from '../finding.ts'
+import { parseErrorResponse } from '../mirror-probe.ts'
 import {
   createProbeCredentials,
   type ProbeCredentials,
   type ProbeResponse,
   sendProbeRequest,
-} from '../mirror-request.ts'
+} from '../probe-request.ts'
 import type { ClientToken } from './client-token.ts'
 
 /** Whether a running mirror has `auth`, and whether it also serves callers without credentials. */

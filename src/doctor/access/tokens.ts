@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import type { AuthConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
-import type { DoctorContext } from '../check-context.ts'
+import type { DoctorContext } from '../doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
 import type { IdentityCheckResult } from './issuers.ts'

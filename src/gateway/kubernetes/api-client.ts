@@ -1,5 +1,5 @@
 import { Agent, type Dispatcher, request } from 'undici'
-import type { KubeConnectionConfig } from './api-access.ts'
+import type { KubeConnectionConfig } from './connection-config.ts'
 
 const REQUEST_TIMEOUT_MS = 30_000
 const MAX_RETRY_AFTER_MS = 300_000

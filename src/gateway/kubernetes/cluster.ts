@@ -14,7 +14,7 @@ import {
   type KubeService,
   type SecretOrConfigMap,
 } from './objects.ts'
-import type { MissingObjectReason, WatchCacheReader } from './watches.ts'
+import type { MissingObjectReason, WatchCacheReader } from './watch-cache.ts'
 
 const CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 /** The Gateway API accepts any text as the name in a reference. Only these can name an object. */

@@ -8,10 +8,10 @@ import {
   refersToCoreKind,
 } from '../kubernetes/gateway-api.ts'
 import { getNamespacedName, type KubeService, type KubeServicePort, sortByCreationTime } from '../kubernetes/objects.ts'
-import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { BackendTlsSettings } from '../routing-table.ts'
 import { getReferencedNamespace } from './grants.ts'
-import type { ReconcileInput } from './round.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 import { buildStatusCondition, type ConditionProblem, mergeControllerStatuses, planStatusWrite } from './status.ts'
 
 /** The limit of `status.ancestors` in the CRD. */

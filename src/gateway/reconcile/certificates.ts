@@ -7,7 +7,7 @@ import {
 import { decodeSecretValue, getNamespacedName, type SecretOrConfigMap } from '../kubernetes/objects.ts'
 import { type ListenerCertificate, parseListenerCertificate } from '../listener-certificate.ts'
 import { findMissingReferenceGrant, getReferencedNamespace } from './grants.ts'
-import type { ReconcileInput } from './round.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 import { type ConditionProblem, isConditionProblem } from './status.ts'
 
 const CERTIFICATE_OPTION = 'terramirror.dev/certificate'

@@ -1,8 +1,8 @@
 import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
 import type { Gateway, GatewayClass } from '../kubernetes/gateway-api.ts'
 import { sortByCreationTime } from '../kubernetes/objects.ts'
-import type { KubeWriteRequest } from '../kubernetes/writer.ts'
-import type { ReconcileInput } from './round.ts'
+import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 import { buildStatusCondition, type ConditionProblem, mergeStatusConditions, planStatusWrite } from './status.ts'
 
 const TESTED_RELEASES = ['v1.6', 'v1.7']

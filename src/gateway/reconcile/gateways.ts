@@ -1,10 +1,10 @@
 import { isIP } from 'node:net'
 import type { Gateway } from '../kubernetes/gateway-api.ts'
 import type { KubeStatusCondition } from '../kubernetes/objects.ts'
-import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import { PARAMETERS_REF_UNSUPPORTED } from './gateway-classes.ts'
 import { type ResolvedGatewayListener, resolveGatewayListener } from './listeners.ts'
-import type { ReconcileInput } from './round.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 import { buildStatusCondition, type ConditionProblem, mergeStatusConditions, planStatusWrite } from './status.ts'
 
 /** The limit of `status.addresses` in the CRD. */

@@ -3,7 +3,7 @@ import { GATEWAY_API_GROUP, type Gateway, type GatewayListener } from '../kubern
 import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { ListenerCertificate } from '../listener-certificate.ts'
 import { INVALID_TLS_CONFIG_REASON, resolveListenerCertificate } from './certificates.ts'
-import type { ReconcileInput } from './round.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 import { buildStatusCondition, buildWarningCondition, type ConditionProblem, isConditionProblem } from './status.ts'
 
 const PROTOCOLS = ['HTTP', 'HTTPS']

@@ -1,5 +1,5 @@
 import { getNamespacedName, sortByCreationTime } from '../kubernetes/objects.ts'
-import type { KubeWriteRequest } from '../kubernetes/writer.ts'
+import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { GatewayPort, RouteMatcher, RoutingTable, VirtualHost } from '../routing-table.ts'
 import { BackendTlsPolicyResolver } from './backend-tls.ts'
 import { createBackendResolver } from './backends.ts'
@@ -7,7 +7,7 @@ import { listManagedGateways, planGatewayClassStatusWrites } from './gateway-cla
 import { type PlannedGatewayService, planGatewayServices } from './gateway-services.ts'
 import { planGatewayStatusWrite, resolveGateway } from './gateways.ts'
 import type { ResolvedGatewayListener } from './listeners.ts'
-import type { ReconcileInput } from './round.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 import { attachRouteToListeners, type RouteAttachment } from './routes.ts'
 
 /** What to serve, and what to change in the cluster. */

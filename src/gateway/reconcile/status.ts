@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type ControllerStatusEntry, GATEWAY_API_GROUP } from '../kubernetes/gateway-api.ts'
 import type { KubeObject, KubeStatusCondition } from '../kubernetes/objects.ts'
-import type { KubeWriteRequest } from '../kubernetes/writer.ts'
-import type { ReconcileInput } from './round.ts'
+import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
+import type { ReconcileInput } from './reconcile-input.ts'
 
 /** Conditions of these types are removed when they no longer apply. All other types belong to someone else. */
 const OWN_TYPES = new Set([

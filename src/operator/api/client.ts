@@ -15,14 +15,14 @@ import type { MirrorCredentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import type { AdminEndpoint } from './endpoint.ts'
-import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
 import {
   ADMIN_API_RELATIVE_PATH,
   explainConnectionError,
   explainNonAdminResponse,
   toAdminApiError,
   Unreachable,
-} from './failure.ts'
+} from './errors.ts'
+import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
 import type { AdminTlsTrust } from './trust.ts'
 
 const RESPONSE_TIMEOUT_MS = 60_000

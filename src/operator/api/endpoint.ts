@@ -1,8 +1,8 @@
 import { isIP } from 'node:net'
-import { getUnbracketedHostname } from '../../base/net/authority.ts'
+import { getUnbracketedHostname } from '../../base/net/host-port.ts'
 import { isLocalhostName } from '../../base/net/loopback.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
-import { toLocalConnectAddress } from '../../config/address-kinds.ts'
+import { toLocalConnectAddress } from '../../config/address-schemas.ts'
 import type { Config } from '../../config/schema.ts'
 
 export interface AdminEndpoint {

@@ -12,7 +12,7 @@ import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { parseDuration } from '../../config/units.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPaginatedList } from '../pages.ts'
+import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = [
   'terramirror audit --since 7d                               the changes of the last week',

@@ -4,7 +4,7 @@ import { usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { describeVerificationMethod } from '../authentication-text.ts'
-import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { parseRepositoryArgument } from '../repository.ts'
 
 interface Options extends AdminCommandOptions {

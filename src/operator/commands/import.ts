@@ -17,7 +17,7 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { collectRepeatedOption, readTextFile } from '../../command-line/text-files.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
-import { Refusal } from '../api/failure.ts'
+import { Refusal } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { formatJobItemResult, formatOutcomeCounts, isFailedOutcome } from '../job/progress-text.ts'
 import { packProviderMirrorDirectory, scanProviderMirrorDirectory } from '../mirror-directory.ts'

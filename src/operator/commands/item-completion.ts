@@ -1,10 +1,10 @@
 import type { RootCommand } from '@bomb.sh/tab'
 import type { Command } from 'commander'
-import { CachedModulePage, CachedPackagePage } from '../../admin-api/stock.ts'
+import { CachedModulePage, CachedPackagePage } from '../../admin-api/inventory.ts'
 import type { AdminClient } from '../api/client.ts'
 import { type AdminCommandOptions, openAdminClient } from '../api/options.ts'
 import { fetchCachedItems } from '../cached-items.ts'
-import { parseItemArgument } from '../item.ts'
+import { parseItemArgument } from '../item-argument.ts'
 
 /** Commands whose arguments name cached items. */
 const ITEM_COMMANDS = ['show', 'purge', 'refresh', 'explain']

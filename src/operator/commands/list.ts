@@ -10,7 +10,7 @@ import {
   MirrorStatistics,
   type UncachedModule,
   type UncachedPackage,
-} from '../../admin-api/stock.ts'
+} from '../../admin-api/inventory.ts'
 import { usageError } from '../../command-line/command-error.ts'
 import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
@@ -19,7 +19,7 @@ import { findProgramByHost } from '../../terraform/protocol/programs.ts'
 import type { AdminClient } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { listPagesIncludingInHouse, toItemJsonRow } from '../cached-items.ts'
-import { printPaginatedList } from '../pages.ts'
+import { printPaginatedList } from '../paginated-list.ts'
 import { createFleetOption, type FleetOption, getFleetScopeParam } from './fleet-option.ts'
 
 /** The API's maximum page size. */

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
-import { type OriginState, OriginStateList } from '../../admin-api/stock.ts'
+import { type OriginState, OriginStateList } from '../../admin-api/inventory.ts'
 import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPaginatedList } from '../pages.ts'
+import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = ['terramirror origins', 'terramirror origins --json']
 

@@ -3,7 +3,7 @@ import { type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/pol
 import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPaginatedList } from '../pages.ts'
+import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = [
   'terramirror policy                       the global policy',

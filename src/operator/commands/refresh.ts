@@ -4,7 +4,7 @@ import { usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { parseRepositoryArgument } from '../repository.ts'
 import { warmAndRetryIfUncached } from '../uncached-items.ts'
 

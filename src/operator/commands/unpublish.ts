@@ -4,12 +4,12 @@ import { describeUsageCoverage } from '../../admin-api/usage-caveats.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
-import { formatLabeledValues } from '../../command-line/terminal/facts.ts'
+import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
-import { sanitizeForTerminal } from '../../command-line/terminal/printable.ts'
-import { Refusal } from '../api/failure.ts'
+import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
+import { Refusal } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { formatItemArgument, parseItemArgument } from '../item.ts'
+import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 
 /** In a fleet, the whole bucket is listed. */
 const TIMEOUT_MS = 600_000

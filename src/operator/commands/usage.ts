@@ -6,7 +6,7 @@ import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { printPaginatedList } from '../pages.ts'
+import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = [
   'terramirror usage hashicorp/aws 4.x        who is still on version 4',

@@ -1,8 +1,8 @@
 import cliProgress, { type MultiBar, type SingleBar } from 'cli-progress'
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
-import { sanitizeForTerminal } from '../../command-line/terminal/printable.ts'
 import { formatByteProgress, formatProgressBar, formatRateAndEta } from '../../command-line/terminal/progress.ts'
-import { TransferRateMeter } from '../../command-line/terminal/rate.ts'
+import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
+import { TransferRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
 import { formatJobItemResult, isFailedOrRepaired } from './progress-text.ts'
 

@@ -1,7 +1,7 @@
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { formatByteProgress, formatRateAndEta } from '../../command-line/terminal/progress.ts'
-import { TransferRateMeter } from '../../command-line/terminal/rate.ts'
+import { TransferRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
 import { formatJobItemResult, isFailedOrRepaired } from './progress-text.ts'
 

@@ -1,10 +1,10 @@
 import { Job, type JobItem, JobWithItems } from '../../admin-api/jobs.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { InterruptHandler } from '../../command-line/interruption.ts'
+import { InterruptHandler } from '../../command-line/interrupt-handler.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
-import { streamJobEvents } from './follow.ts'
 import type { JobProgressDisplay } from './job-display.ts'
+import { streamJobEvents } from './job-events.ts'
 import { JobProgressBars } from './progress-bars.ts'
 import { JobProgressLines } from './progress-lines.ts'
 

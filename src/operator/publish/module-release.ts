@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream'
 import { isMirrorError } from '../../base/errors.ts'
-import { readFirstChunk } from '../../base/files/first-piece.ts'
+import { readFirstChunk } from '../../base/files/first-chunk.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { checkModulePackage, isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { getParentPath, joinSourcePath } from '../../terraform/hcl/source-tree.ts'

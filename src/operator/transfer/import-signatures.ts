@@ -1,4 +1,4 @@
-import { MirrorStatistics } from '../../admin-api/stock.ts'
+import { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { findSignatureFiles, readSignatureFiles } from '../../terraform/verify/signature-files.ts'
 import type { AdminClient } from '../api/client.ts'

@@ -6,14 +6,14 @@ import { usageError } from '../../command-line/command-error.ts'
 import { type DirectoryWalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../../terraform/hcl/file-names.ts'
-import { InitRequirements, startRequirementScan } from '../../terraform/hcl/needs.ts'
-import { ROOT_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-needs.ts'
+import { InitRequirements, startRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
+import { ROOT_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
 import { getParentPath, joinSourcePath, SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { AutoLoadedTfvars } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { listVersionFiles } from '../../terraform/protocol/version-files.ts'
-import { reportUnusedVarFiles } from './other-variable-files.ts'
-import { RecordingFileReader } from './recorded-files.ts'
+import { RecordingFileReader } from './recording-file-reader.ts'
+import { reportUnusedVarFiles } from './unused-var-files.ts'
 
 /** The API takes 10,000 files and 32 MB. The rest of the request needs room too. */
 const MAX_FILES = 10_000

@@ -6,9 +6,9 @@ import { getTokenHolderName, type TokenHolder } from '../../base/token-holder.ts
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { CallerView } from '../mirror/view.ts'
+import type { AccessGate, LinkOrSessionOwner, LoginAccount, RequestCaller, RequestCredentials } from './access-gate.ts'
 import { getIdentityMatchRules } from './claims.ts'
-import type { AccessGate, LinkOrSessionOwner, LoginAccount, RequestCaller, RequestCredentials } from './gate.ts'
-import type { JwtVerifier } from './identities.ts'
+import type { JwtVerifier } from './jwt-verifier.ts'
 import type { LinkSigner } from './signed-links.ts'
 
 const MAX_CACHED_JWTS = 10_000

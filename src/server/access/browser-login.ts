@@ -1,7 +1,7 @@
 import { decodeJwt } from 'jose'
 import { LRUCache } from 'lru-cache'
 import * as oidc from 'openid-client'
-import { ResourceBudget } from '../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { getTokenHolderName } from '../../base/token-holder.ts'
@@ -9,9 +9,9 @@ import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
 import { CLOCK_SKEW_SECONDS, claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
+import type { BrowserLogin, LoginAccount, PendingSignIn, SignedInUser } from './access-gate.ts'
 import { getIdentityMatchRules } from './claims.ts'
-import type { BrowserLogin, LoginAccount, PendingSignIn, SignedInUser } from './gate.ts'
-import type { JwtVerifier } from './identities.ts'
+import type { JwtVerifier } from './jwt-verifier.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
 const DISCOVERY_FRESH_MS = 600_000

@@ -1,8 +1,8 @@
 import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
-import { AtomicWriteDirectory } from '../../base/files/atomic-folder.ts'
+import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
 import { createFreshnessCheck } from '../mirror/freshness.ts'
-import type { LinkOrSessionOwner, SignedLink } from './gate.ts'
+import type { LinkOrSessionOwner, SignedLink } from './access-gate.ts'
 
 /**
  * A caller gets the same link for this fraction of the validity period (5 minutes of an hour), so that its metadata

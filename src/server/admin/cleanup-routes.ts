@@ -3,7 +3,7 @@ import { CleanupRequest, CleanupResult } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import { redactNamePrefix } from './audited.ts'
+import { redactNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import {

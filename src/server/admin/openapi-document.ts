@@ -10,8 +10,8 @@ import {
 } from '../../admin-api/changes.ts'
 import { ApiErrorBody, itemAuthenticationSchema } from '../../admin-api/common.ts'
 import { ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
+import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../admin-api/inventory.ts'
 import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
-import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../admin-api/stock.ts'
 import { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import {

@@ -10,9 +10,6 @@ import type {
 } from '../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { ExplainResult } from '../../admin-api/explain.ts'
-import type { Job, JobEvent, JobItem, JobItemOutcome } from '../../admin-api/jobs.ts'
-import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
-import type { PublishResult, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
 import type {
   CachedModule,
   CachedPackage,
@@ -20,7 +17,10 @@ import type {
   FleetStatistics,
   MirrorStatistics,
   OriginState,
-} from '../../admin-api/stock.ts'
+} from '../../admin-api/inventory.ts'
+import type { Job, JobEvent, JobItem, JobItemOutcome } from '../../admin-api/jobs.ts'
+import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
+import type { PublishResult, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
 import type { ExportSigner, ImportedItem } from '../../admin-api/transfer.ts'
 import type { WantedItem } from '../../admin-api/wanted.ts'
 import type { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
@@ -30,11 +30,11 @@ import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { ListPage } from '../cache/list-page.ts'
 import type { AccessRules } from '../operations/access-rules/access-rules.ts'
 import type { ProposedPolicyEdits } from '../operations/access-rules/policy-edits.ts'
-import type { ActivityRecorder } from '../operations/activity/activity.ts'
+import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
+import type { CacheListingQuery, FleetListingPage } from '../operations/cache-listing.ts'
 import type { ListingRowByKind } from '../operations/kinds/kind.ts'
 import type { PageWithInHouseItems } from '../operations/published.ts'
-import type { RepositoryListingFilter } from '../operations/repositories/repository-stock.ts'
-import type { CacheListingQuery, FleetListingPage } from '../operations/stock.ts'
+import type { RepositoryListingFilter } from '../operations/repositories/repository-listing.ts'
 import type { PreparedExport } from '../operations/transfer/export.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { TransferReport } from '../operations/transfer/transfer-report.ts'

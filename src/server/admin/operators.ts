@@ -4,7 +4,7 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { getTokenHolderName } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
-import type { IdentityMatch, JwtDecision } from '../access/gate.ts'
+import type { IdentityMatch, JwtDecision } from '../access/access-gate.ts'
 
 /** A person or program that may use the admin API. */
 export interface AdminOperator {

@@ -1,7 +1,7 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult } from '../../admin-api/changes.ts'
-import { type CachedRepository, CachedRepositoryPage, RepositoryListQuery } from '../../admin-api/stock.ts'
+import { type CachedRepository, CachedRepositoryPage, RepositoryListQuery } from '../../admin-api/inventory.ts'
 import { formatRepositoryAddress, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'

@@ -12,7 +12,7 @@ import {
 } from '../../admin-api/transfer.ts'
 import { getHttpExchange } from '../http/requests/exchange.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import { redactNamePrefix } from './audited.ts'
+import { redactNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { forEachConcurrently } from '../../base/concurrency/each.ts'
+import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import { dispatchByItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../cache/item-name.ts'
@@ -11,8 +11,8 @@ import {
 } from '../store/bucket/bucket-blobs.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { BucketIndex } from './bucket-index.ts'
+import type { BucketIndexCache } from './bucket-index-cache.ts'
 import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
-import type { BucketIndexCache } from './index-cache.ts'
 import { purgeSharedRepository } from './shared-tags.ts'
 import type { SharedUsageTracker } from './shared-usage.ts'
 

@@ -1,4 +1,4 @@
-import type { CachedRepository } from '../../admin-api/stock.ts'
+import type { CachedRepository } from '../../admin-api/inventory.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { ListingRowByKind } from '../operations/kinds/kind.ts'
 import type { RecordKey } from '../store/record-store.ts'

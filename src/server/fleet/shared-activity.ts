@@ -1,6 +1,5 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
-import type { ActivityStore } from '../operations/activity/activity.ts'
 import { ActivityLog } from '../operations/activity/activity-log.ts'
 import {
   type ActivityRecord,
@@ -8,7 +7,8 @@ import {
   storedActivitySchema,
   upgradeStoredActivity,
 } from '../operations/activity/activity-record.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { ActivityStore } from '../operations/activity/activity-recorder.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
 const KEY = ['activity', 'all']

@@ -1,14 +1,14 @@
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
 import type { BucketObjectBody, BucketObjectStat } from '../store/bucket/bucket.ts'
 import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
 import { sha256Hex } from '../store/digest.ts'
-import type { GitBundleInfo, IncomingGitBundle, RepositoryUpdateOptions } from '../upstream/repository-copies.ts'
-import type { GitBundleRemover } from './bundle-removal.ts'
+import type { GitBundleInfo, IncomingGitBundle, RepositoryUpdateOptions } from '../upstream/git-repository-store.ts'
+import type { GitBundleRemover } from './git-bundle-remover.ts'
 import {
   EMPTY_REPOSITORY_RECORD,
   type FleetRepositorySourceParts,

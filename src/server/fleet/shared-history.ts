@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
-import { type FleetVersionDateSync, VersionDatesRecord } from '../mirror/visibility/version-history.ts'
+import { type FleetVersionDateSync, VersionDatesRecord } from '../mirror/visibility/version-date-store.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'

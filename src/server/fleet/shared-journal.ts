@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { MirrorError } from '../../base/errors.ts'
 import { isFinalJobState, type ReadonlyJob } from '../operations/jobs/job.ts'
 import { storedJobSchema } from '../operations/jobs/job-journal.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { Journal } from '../store/journal.ts'
 
 /** When the recent entries exceed this many characters, they move from the job's record into a chunk. */

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
+import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { createPinnedSet, PinnedSet, type PinSetUpdater } from '../cache/pins/pinned-set.ts'
-import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
 /** Null after an operator deleted the set. */

@@ -8,7 +8,7 @@ import {
   type ChangedReleaseFile,
   getLatestReleaseGeneration,
   MAX_OUTDATED_CHECKSUM_FILES,
-} from '../mirror/providers/release-growth.ts'
+} from '../mirror/providers/release-merge.ts'
 import {
   getAllChecksumFileDigests,
   getVerificationFileDigests,

@@ -2,14 +2,14 @@ import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
 import type { Log } from '../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import type { PinSetStore } from '../cache/pins/pinned-sets.ts'
+import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { readStoredRecord, storedSha256Schema } from '../cache/stored-record.ts'
 import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
 import { renamedRepositoryAddressSchema } from '../mirror/repositories/renames.ts'
 import type { RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordStore } from '../store/record-store.ts'
-import type { ReleaseTagCommits } from '../upstream/repository-copies.ts'
+import type { ReleaseTagCommits } from '../upstream/git-repository-store.ts'
 
 /** Random ids of the last purge, and of the last one that also forgot the tags. */
 const PurgeIdsSchema = z.object({ purged: z.string().optional(), forgotten: z.string().optional() })

@@ -4,10 +4,10 @@ import {
   type ProviderAddress,
   parseProviderAddressText,
 } from '../../terraform/protocol/provider-address.ts'
-import type { ProviderStore } from '../mirror/providers/cached-providers.ts'
+import type { ProviderStore } from '../mirror/providers/provider-store.ts'
 import { ProviderTrustRecord, type ReleaseRecord } from '../mirror/providers/release-record.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 

@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { z } from 'zod'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
-import type { ItemUsage, UsageTracker } from '../cache/inventory/usage.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
+import type { ItemUsage, UsageTracker } from '../cache/inventory/usage-tracker.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
 /** The number of records, however many replicas come and go. It is part of the layout of the bucket. */

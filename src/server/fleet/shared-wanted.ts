@@ -1,6 +1,6 @@
-import { StoredWantedList } from '../operations/wanted/want.ts'
 import type { WantedListStore } from '../operations/wanted/wanted.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import { StoredWantedList } from '../operations/wanted/wanted-entry.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 
 const KEY = ['activity', 'wanted']
 

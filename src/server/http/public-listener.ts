@@ -1,15 +1,15 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { Hono } from 'hono'
-import { createOverloadedError } from '../../base/concurrency/budget.ts'
+import { createOverloadedError } from '../../base/concurrency/resource-budget.ts'
 import type { MirrorError } from '../../base/errors.ts'
-import type { AccessGate, RequestCaller } from '../access/gate.ts'
-import type { SocketFastPath } from './connection-front.ts'
-import type { RequestFastPath } from './front-path.ts'
+import type { AccessGate, RequestCaller } from '../access/access-gate.ts'
+import type { RequestFastPath } from './request-fast-path.ts'
 import { createRequestDispatcher, type RequestListenerParts } from './request-listener.ts'
 import { extractRequestCredentials } from './requests/credentials.ts'
 import { beginHttpExchange, type HonoNodeEnv, type HttpExchange } from './requests/exchange.ts'
 import { matchesForwardedHost, type TrustedProxies } from './requests/trusted-proxies.ts'
 import { INSTALLER_PATH_PATTERN } from './routes/installer-routes.ts'
+import type { SocketFastPath } from './socket-fast-path.ts'
 
 /**
  * Paths that clients and load balancers need before they have credentials. Installers also fetch the vendors' keys

@@ -2,11 +2,11 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
-import { isGitUserAgent } from './requests/client-program.ts'
 import { beginHttpExchange, getHttpExchange, type HonoNodeEnv, type HttpExchange } from './requests/exchange.ts'
-import { findMaliciousUrlReason } from './requests/hostile-target.ts'
-import type { RequestRecorder } from './requests/request-account.ts'
+import { findMaliciousUrlReason } from './requests/malicious-url.ts'
+import type { RequestRecorder } from './requests/request-recorder.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
+import { isGitUserAgent } from './requests/user-agent.ts'
 import { toErrorResponse } from './responses/error-response.ts'
 
 export interface RequestListenerParts {

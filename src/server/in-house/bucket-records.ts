@@ -1,6 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
-import { mapInBatches } from '../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
 import { providerVersionSchema, storedSha256Schema } from '../cache/stored-record.ts'
 import { type SignedRecordStore, skipInvalidRecord } from '../store/bucket/signed-records.ts'

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { fallbackIfMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { fsyncDirectory } from '../store/disk/durable-directories.ts'
-import { isDirectoryMissingOrEmpty } from './directory.ts'
+import { isDirectoryMissingOrEmpty } from './origin-directory.ts'
 import type { FileProblemReporter } from './releases.ts'
 import { type TombstoneStore, VersionTombstone } from './tombstones.ts'
 

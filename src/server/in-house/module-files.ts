@@ -3,12 +3,11 @@ import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createGunzip } from 'node:zlib'
 import { openPromise } from 'yauzl'
-import { mapInBatches } from '../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { invalidModuleError } from '../../terraform/module-archive/tree-layout.ts'
 import { parseModuleVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
-import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './directory.ts'
 import {
   hasTerraformExtension,
   listModuleDirectory,
@@ -17,6 +16,7 @@ import {
   openModuleArchive,
   openModuleDirectory,
 } from './module-trees.ts'
+import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
 import type { InHouseModuleRelease } from './releases.ts'
 
 /** Nothing marks the end of a directory's copy, so it counts as complete after this long without a change. */

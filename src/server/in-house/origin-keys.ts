@@ -3,9 +3,9 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { OriginConfig } from '../../config/schema.ts'
 import { formatSettingPath } from '../../config/schema-path.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { readPublisherKeys } from '../../terraform/verify/key-files.ts'
-import type { SigningKeyStatus } from '../upstream/origin-states.ts'
+import type { SigningKeyStatus } from '../upstream/origin-health-tracker.ts'
 import { getSigningKeyExpiry, readSigningKeyFile } from './signing.ts'
 
 const WARN_AHEAD_MS = 30 * 86_400_000

@@ -1,19 +1,19 @@
 import { hash } from 'node:crypto'
 import type { PrivateKey } from 'openpgp'
-import { awaitUnlessAborted } from '../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
-import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
+import type { SignedChecksums } from '../../terraform/protocol/unverified-release.ts'
 import type { ListInHouseItems } from '../operations/published.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
 import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
-import type { OriginHealthTracker } from '../upstream/origin-states.ts'
-import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/watched-upstream.ts'
+import type { OriginHealthTracker } from '../upstream/origin-health-tracker.ts'
+import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/upstream-health-tracking.ts'
 import { type InHouseOrigin, openInHouseOrigin } from './origin.ts'
 import { loadOrCreateSigningKey, signChecksums } from './signing.ts'
 
@@ -141,7 +141,7 @@ export class InHouseOriginSet {
     const hasWorked = async (file: string) => (await records.get(keyFileRecordKey(file))) !== undefined
     const parts = { ...shared, config, records, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
     // Only a fleet loads the code for buckets.
-    const bucket = sharedStore && new (await import('./bucket-store.ts')).BucketReleaseStore(sharedStore, parts)
+    const bucket = sharedStore && new (await import('./bucket-release-store.ts')).BucketReleaseStore(sharedStore, parts)
     return await openInHouseOrigin(hostname, { ...parts, bucket })
   }
 
@@ -161,7 +161,7 @@ export class InHouseOriginSet {
     const open = async (): Promise<PrivateKey> =>
       sharedStore === undefined
         ? await loadOrCreateSigningKey(config.stateDir)
-        : await (await import('./bucket-store.ts')).loadFleetSigningKey(sharedStore)
+        : await (await import('./bucket-release-store.ts')).loadFleetSigningKey(sharedStore)
     this.#ownKey ??= open().catch((error: unknown) => {
       this.#ownKey = undefined
       throw error

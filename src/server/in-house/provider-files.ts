@@ -5,7 +5,7 @@ import { crc32 } from 'node:zlib'
 import { openPromise } from 'yauzl'
 import { z } from 'zod'
 import { isMirrorError } from '../../base/errors.ts'
-import { readFirstChunk } from '../../base/files/first-piece.ts'
+import { readFirstChunk } from '../../base/files/first-chunk.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
@@ -17,7 +17,7 @@ import {
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
-import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './directory.ts'
+import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
 import type { InHouseProviderPackage, InHouseProviderRelease, OriginFileProblem } from './releases.ts'
 
 /** The limit for SHA256SUMS, a signature or a manifest. */

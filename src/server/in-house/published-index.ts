@@ -1,5 +1,5 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { mapInBatches } from '../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { formatItemName, type ItemAddress } from '../../terraform/protocol/item-address.ts'
 import type { InHouseItem, InHouseItemListing } from '../operations/published.ts'
 import type { InHouseReleaseSource } from './releases.ts'

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import type { PublishResult } from '../../admin-api/publish.ts'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
@@ -21,8 +21,8 @@ import {
 import { findReleasePlatformProblems } from '../../terraform/protocol/release-platforms.ts'
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
-import { OriginDirectory } from './directory.ts'
 import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
+import { OriginDirectory } from './origin-directory.ts'
 import { readProviderReleases } from './provider-files.ts'
 import {
   checkProviderRelease,

@@ -1,6 +1,6 @@
 import { isMirrorError } from '../../base/errors.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
-import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 import type { InHouseProviderRelease, OriginFileProblem } from './releases.ts'

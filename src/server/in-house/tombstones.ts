@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { MirrorError } from '../../base/errors.ts'
 import {
   assertItemVersion,

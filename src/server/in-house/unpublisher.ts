@@ -1,11 +1,11 @@
 import type { UnpublishPreview, UnpublishRemoval, UnpublishResult } from '../../admin-api/publish.ts'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
-import type { CachedVersionRemover } from '../operations/maintenance/cached-copies.ts'
+import type { CachedVersionRemover } from '../operations/maintenance/cached-version-remover.ts'
 import type { InHouseOrigin } from './origin.ts'
 import { formatTombstoneName, parseTombstoneName, type VersionTombstone } from './tombstones.ts'
 

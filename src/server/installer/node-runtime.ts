@@ -3,9 +3,9 @@ import { readFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { TarInputFile } from '../../base/files/tar.ts'
-import { findBundledNode } from '../../base/runtime/packed-node.ts'
-import { PROJECT_ROOT_URL } from '../../base/runtime/project-folder.ts'
-import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/run-unchanged.ts'
+import { findBundledNode } from '../../base/runtime/bundled-node.ts'
+import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/env-preserving-exec.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
 
 /**

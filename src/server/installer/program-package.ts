@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { TarInputFile } from '../../base/files/tar.ts'
 import { INSTALLED_MIRROR_FILES } from '../../base/runtime/installed-mirror.ts'
-import { PROJECT_ROOT_URL } from '../../base/runtime/project-folder.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import { findUnbundledPackage, UNBUNDLED_PACKAGE_FILES, UNBUNDLED_PACKAGES } from '../../base/runtime/unbundled.ts'
 import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
 

@@ -3,7 +3,7 @@ import { createServer as createHttpsServer, type Server as HttpsServer, type Ser
 import type { ListenOptions, Socket } from 'node:net'
 import { MirrorError } from '../../base/errors.ts'
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
-import { toBindAddress } from '../../config/address-kinds.ts'
+import { toBindAddress } from '../../config/address-schemas.ts'
 import { ConnectionTracker } from './connections.ts'
 import { type HeaderLimitOptions, rejectMalformedRequests } from './malformed-requests.ts'
 import { serializePipelinedRequests } from './pipelining.ts'

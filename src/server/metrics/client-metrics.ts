@@ -1,6 +1,6 @@
 import { Counter, Histogram, type Registry } from 'prom-client'
-import type { CacheOutcome } from '../mirror/call.ts'
-import { LabelCardinalityLimiter } from './limited-labels.ts'
+import type { CacheOutcome } from '../mirror/request-context.ts'
+import { LabelCardinalityLimiter } from './label-cardinality-limiter.ts'
 import { sumMetricSeries } from './sum.ts'
 
 /** Equal responses, counted together. */

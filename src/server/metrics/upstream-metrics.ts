@@ -1,8 +1,8 @@
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
-import type { OriginState } from '../../admin-api/stock.ts'
+import type { OriginState } from '../../admin-api/inventory.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
-import type { RetryReason } from '../upstream/failure.ts'
 import type { UpstreamMetricsObserver } from '../upstream/observer.ts'
+import type { RetryReason } from '../upstream/upstream-errors.ts'
 import { sumMetricSeries } from './sum.ts'
 
 const MAX_HOSTS = 100

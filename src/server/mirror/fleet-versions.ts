@@ -1,6 +1,6 @@
 import type { MirrorError } from '../../base/errors.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { RequestContext } from './call.ts'
+import type { RequestContext } from './request-context.ts'
 
 /** The versions that any replica of a fleet has cached, for lists. `server/fleet/shared-versions.ts` implements it. */
 export interface FleetVersionSource<Address, Entry> {

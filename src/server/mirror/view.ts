@@ -6,7 +6,7 @@ import type { RepositoryAddress } from '../../terraform/protocol/repository-addr
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { VersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import type { PolicyViolation } from '../policy/policy.ts'
-import type { CacheResult, RequestContext } from './call.ts'
+import type { CacheResult, RequestContext } from './request-context.ts'
 
 /** What a caller may see. It is the first argument of every client use case, and is checked only on entry. */
 export interface CallerView {

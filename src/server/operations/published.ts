@@ -1,4 +1,4 @@
-import type { UncachedItem } from '../../admin-api/stock.ts'
+import type { UncachedItem } from '../../admin-api/inventory.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { type CachedItemQuery, filterItemsByQuery } from '../cache/inventory/item-index.ts'
 import type { ListPage } from '../cache/list-page.ts'

@@ -1,8 +1,8 @@
-import type { MirrorStatistics } from '../../admin-api/stock.ts'
+import type { MirrorStatistics } from '../../admin-api/inventory.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
-import type { UsageTracker } from '../cache/inventory/usage.ts'
-import type { DiskSpaceStats } from '../cache/space/space.ts'
+import type { UsageTracker } from '../cache/inventory/usage-tracker.ts'
+import type { DiskSpaceStats } from '../cache/space/disk-space-monitor.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
 /** How many of the most used items the statistics list. */

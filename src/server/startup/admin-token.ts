@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
-import { AtomicWriteDirectory } from '../../base/files/atomic-folder.ts'
+import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
 
 /** Name of the file in `stateDir`. */
 export const ADMIN_TOKEN_FILE = 'admin-token'

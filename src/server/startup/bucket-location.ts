@@ -7,7 +7,7 @@ import type { Config } from '../../config/schema.ts'
 import type { SharedBucketConfig } from '../../config/shared-schema.ts'
 import type { S3Location } from '../store/bucket/s3-client.ts'
 import { createSsrfSafeDialer } from '../upstream/git/dial.ts'
-import { createTlsTrustStore } from '../upstream/trusted-roots.ts'
+import { createTlsTrustStore } from '../upstream/tls-trust-store.ts'
 
 /** Firewalls drop packets without a response, so a direct connection gets only this head start on the proxy. */
 const HEAD_START_MS = 300

@@ -1,7 +1,7 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { parseDuration } from '../../config/units.ts'
-import type { ActivityRecorder } from '../operations/activity/activity.ts'
+import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
 import { type CleanupCandidate, UnpinnedItemCleanup } from '../operations/maintenance/cleanup.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
 import { DISABLED_REPOSITORY_OPERATIONS } from '../operations/repositories/repository-operations.ts'

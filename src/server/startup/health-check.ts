@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import type { RequestOptions } from 'node:https'
 import { sendHttpRequest } from '../../base/net/http-transport.ts'
-import { toLocalConnectAddress } from '../../config/address-kinds.ts'
+import { toLocalConnectAddress } from '../../config/address-schemas.ts'
 import type { AdminListenAddress } from '../../config/admin-schema.ts'
 import { readMirrorPrivateCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'

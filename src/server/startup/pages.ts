@@ -9,13 +9,13 @@ import type { InstalledManual } from '../http/routes/manual.ts'
 import type { BrowsePageRequest, HtmlPageRequest, PageRenderer } from '../http/routes/page-routes.ts'
 import type { CatalogViewer } from '../operations/catalog/catalog.ts'
 import { renderCatalogPage } from '../ui/catalog/catalog-pages.ts'
-import { OIDC_AUDIENCE_PLACEHOLDER } from '../ui/job-section.ts'
+import { OIDC_AUDIENCE_PLACEHOLDER } from '../ui/ci-section.ts'
 import { renderManualPage } from '../ui/manual-pages.ts'
-import { createSetupPageRenderer } from '../ui/page.ts'
-import { type PublicSiteInfo, renderPublicSignInPage } from '../ui/public-frame.ts'
-import type { CacheUsage } from '../ui/state-line.ts'
+import { type PublicSiteInfo, renderPublicSignInPage } from '../ui/public-layout.ts'
+import { createSetupPageRenderer } from '../ui/setup-page.ts'
+import type { CacheUsage } from '../ui/status-line.ts'
+import type { CallerPolicyView } from './access-control.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
-import type { CallerPolicyView } from './configured-access.ts'
 
 /** Gives the public pages their data. */
 export function createPublicPages(

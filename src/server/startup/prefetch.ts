@@ -1,10 +1,10 @@
 import type { Config } from '../../config/schema.ts'
-import { PolicyFilteredPrefetchSource } from '../operations/prefetch/allowed-source.ts'
+import { PolicyFilteredPrefetchSource } from '../operations/prefetch/policy-filtered-source.ts'
 import { Prefetcher } from '../operations/prefetch/prefetch.ts'
-import { PrefetchQuota } from '../operations/prefetch/prefetch-share.ts'
-import { PrefetchTracker } from '../operations/prefetch/prefetched-items.ts'
-import type { AccessControl } from './configured-access.ts'
-import type { MirrorInfrastructure } from './foundation.ts'
+import { PrefetchQuota } from '../operations/prefetch/prefetch-quota.ts'
+import { PrefetchTracker } from '../operations/prefetch/prefetch-tracker.ts'
+import type { AccessControl } from './access-control.ts'
+import type { MirrorInfrastructure } from './infrastructure.ts'
 import type { MirrorUseCases } from './use-cases.ts'
 
 /**

@@ -1,4 +1,4 @@
-import type { MirrorStatistics } from '../../admin-api/stock.ts'
+import type { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { applyReloadableSettings, listChangedSettings } from '../../config/reloadable.ts'

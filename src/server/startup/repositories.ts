@@ -4,18 +4,18 @@ import type { RepositoryAddress } from '../../terraform/protocol/repository-addr
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { FrozenTagStore } from '../mirror/repositories/frozen-tags.ts'
+import { GitRepositoryService } from '../mirror/repositories/git-repository-service.ts'
 import { createParentRepositorySource } from '../mirror/repositories/parent-source.ts'
 import { RepositoryRenameStore } from '../mirror/repositories/renames.ts'
-import { GitRepositoryService } from '../mirror/repositories/repositories.ts'
+import { RepositoryCaseResolver } from '../mirror/repositories/repository-case-resolver.ts'
 import { createOriginRepositorySource, type RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
 import { RepositorySpaceTracker } from '../mirror/repositories/repository-space.ts'
 import { RepositoryUpdater } from '../mirror/repositories/repository-updates.ts'
-import { RepositoryCaseResolver } from '../mirror/repositories/spellings.ts'
 import { createRepositoryOperations } from '../operations/repositories/repository-operations.ts'
-import { BareRepositoryStore } from '../upstream/repository/bare-copies.ts'
-import type { AccessControl, CallerPolicyView } from './configured-access.ts'
+import { BareRepositoryStore } from '../upstream/repository/bare-repository-store.ts'
+import type { AccessControl, CallerPolicyView } from './access-control.ts'
 import type { FleetServices } from './fleet.ts'
-import type { MirrorInfrastructure } from './foundation.ts'
+import type { MirrorInfrastructure } from './infrastructure.ts'
 
 /** Repositories that were not used for this long are evicted before archives. */
 const LONG_UNUSED_MS = 7 * 24 * 3_600_000

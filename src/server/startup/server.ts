@@ -4,7 +4,7 @@ import { openTlsIdentity, type TlsIdentity } from '../../base/tls/tls-identity.t
 import type { ReadinessState } from '../http/routes/health-routes.ts'
 import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
 import { formatListenerUrl } from '../listener/listener.ts'
-import { registerLiveMetrics } from '../metrics/live-values.ts'
+import { registerLiveMetrics } from '../metrics/live-metrics.ts'
 import { createAdminOperations } from './admin-operations.ts'
 import { openAdminServer } from './admin-server.ts'
 import { assembleMirror } from './assemble-mirror.ts'

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { FleetIssuerKeys } from '../access/issuers.ts'
-import type { FleetStore } from '../store/bucket/shared-store.ts'
+import type { FleetIssuerKeys } from '../access/oidc-issuer-connector.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { JsonWebKeySet } from '../upstream/openid-issuer.ts'
 
 /** Keeps the public keys of issuers in the bucket, so that a new replica can verify JWTs while their issuer is down. */

@@ -16,7 +16,7 @@ import {
 } from '../../terraform/verify/signature.ts'
 import { parseDetachedSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
 import { findSignatureMismatch } from '../../terraform/verify/stream-signature.ts'
-import { unpackExportArchive } from '../store/disk/directory-archive.ts'
+import { unpackExportArchive } from '../store/disk/export-archive.ts'
 import { decompressExport } from '../store/disk/export-wrappers.ts'
 
 const SETTING = 'trustedExportKeys'

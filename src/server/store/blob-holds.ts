@@ -1,7 +1,7 @@
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../base/log.ts'
-import { SlowClientTracker } from './blob-clients.ts'
 import type { BlobStore } from './blob-store.ts'
+import { SlowClientTracker } from './slow-client-tracker.ts'
 
 interface Hold {
   /** `recording`: a record is about to refer to the blob. */

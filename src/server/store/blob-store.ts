@@ -1,4 +1,4 @@
-import type { SlowClientTracker } from './blob-clients.ts'
+import type { SlowClientTracker } from './slow-client-tracker.ts'
 
 /** Stores bytes under their SHA-256. Independent of Terraform. One conformance suite tests every implementation. */
 

@@ -2,7 +2,7 @@ import type { EventEmitter } from 'node:events'
 import { Keyv, type KeyvStorageAdapter } from 'keyv'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { KeyedMutex } from '../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../base/log.ts'
 import type { MetadataCache } from './metadata-cache.ts'
 

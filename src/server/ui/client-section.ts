@@ -5,8 +5,8 @@ import {
   TERRAFORM_CLIS,
   TOKEN_PLACEHOLDER,
 } from '../../terraform/protocol/client-configuration.ts'
-import { type RadioGroup, renderRadioGroup } from './choice.ts'
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
+import { type RadioGroup, renderRadioGroup } from './radio-group.ts'
 
 type Variant = Pick<ClientConfigurationOptions, 'direct'> & {
   readonly value: string

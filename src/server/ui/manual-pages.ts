@@ -5,7 +5,7 @@ import type { HtmlMarkup } from './code-block.ts'
 import { renderEmptyState, renderPageHeading } from './elements.ts'
 import { MAX_SEARCH_QUERY_LENGTH, type ManualSearchResult, searchManual } from './manual-search.ts'
 import { type RenderedMarkdown, renderMarkdown } from './markdown.ts'
-import { type PublicSiteInfo, renderPublicPage } from './public-frame.ts'
+import { type PublicSiteInfo, renderPublicPage } from './public-layout.ts'
 
 /** Stands in for the mirror while relative links are resolved. */
 const BASE = 'https://manual.invalid/'

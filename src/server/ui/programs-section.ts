@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { formatVersionManagerSetup } from '../../terraform/protocol/installer-configuration.ts'
+import { formatVersionManagerSetup } from '../../terraform/protocol/version-manager-setup.ts'
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
 /** How to get `terraform`, `tofu` and `terragrunt` from the mirror. Empty if the visitor may use none of them. */

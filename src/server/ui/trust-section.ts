@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { html } from 'hono/html'
-import { type RadioGroup, renderRadioGroup } from './choice.ts'
 import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from './code-block.ts'
+import { type RadioGroup, renderRadioGroup } from './radio-group.ts'
 
 interface System {
   readonly value: string

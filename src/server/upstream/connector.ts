@@ -2,7 +2,7 @@ import { isIP, type LookupFunction } from 'node:net'
 import { checkServerIdentity, type SecureContext } from 'node:tls'
 import { buildConnector } from 'undici'
 import { findBlockedAddressError } from './address-guard.ts'
-import { sharedDnsLookup } from './name-lookup.ts'
+import { sharedDnsLookup } from './dns-lookup.ts'
 
 export interface SsrfSafeConnectorOptions {
   /** The server's name or IP address (IPv6 without brackets), which its certificate must cover. */

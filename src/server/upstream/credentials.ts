@@ -1,4 +1,4 @@
-import { getHostPort, type HostPort, parseHostPort } from '../../base/net/authority.ts'
+import { getHostPort, type HostPort, parseHostPort } from '../../base/net/host-port.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */

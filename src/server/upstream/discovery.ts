@@ -13,7 +13,7 @@ import {
   DiscoveryDocumentCache,
   type DiscoveryDocumentStore,
   findValidServiceUrl,
-} from './discovery-memory.ts'
+} from './discovery-cache.ts'
 import type { OriginClient, UpstreamMetadataResponse } from './http-client.ts'
 import type { UpstreamRequest } from './provider-upstream.ts'
 

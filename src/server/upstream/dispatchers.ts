@@ -1,10 +1,10 @@
 import { Agent, type Dispatcher, Pool } from 'undici'
-import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/net/authority.ts'
+import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/net/host-port.ts'
 import type { ProxySelector } from '../../base/net/proxy.ts'
 import { createSsrfSafeConnector } from './connector.ts'
 import { withLenientHeaderParsing } from './lenient-responses.ts'
 import { createProxyDispatcher, createSocksDispatcher } from './proxy-dispatcher.ts'
-import type { TlsTrustStore } from './trusted-roots.ts'
+import type { TlsTrustStore } from './tls-trust-store.ts'
 
 /** Clients accept far more than the usual 16 kB. */
 const maxHeaderSize = 1_000_000

@@ -1,4 +1,4 @@
-import type { BasicAuthLogin } from '../../base/net/basic-login.ts'
+import type { BasicAuthLogin } from '../../base/net/basic-auth.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
 
 export interface UpstreamMetadataRequest {

@@ -1,4 +1,4 @@
-import type { RetryReason } from './failure.ts'
+import type { RetryReason } from './upstream-errors.ts'
 
 /** Receives events of upstream requests, for metrics. Methods must not throw. */
 export interface UpstreamMetricsObserver {

@@ -1,4 +1,4 @@
-import { ResourceBudget } from '../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { createProxySelector, type ProxySettings } from '../../base/net/proxy.ts'
@@ -6,23 +6,23 @@ import type { Reloadable } from '../../base/runtime/reloadable.ts'
 import { formatHopsHeader, HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { PROBE_HEADER } from '../../terraform/protocol/probe.ts'
-import { openResumableDownload } from './archive.ts'
 import { createUpstreamAuthSelector } from './credentials.ts'
 import type { OriginConnectionPoolOptions, OriginConnectionPools } from './dispatchers.ts'
-import { fetchMetadataWithRetries } from './document.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,
   UpstreamMetadataRequest,
   UpstreamMetadataResponse,
 } from './http-client.ts'
+import { fetchMetadataWithRetries } from './metadata-fetch.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
+import { createOutboundUrlGuard } from './outbound-url-guard.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
-import { HostRateLimitTracker } from './rate-limits.ts'
+import { HostRateLimitTracker } from './rate-limit-tracker.ts'
 import type { OriginRequestRules } from './redirects.ts'
+import { openResumableDownload } from './resumable-download.ts'
 import type { ResponseStatusCheckOptions } from './status.ts'
-import { createTlsTrustStore } from './trusted-roots.ts'
-import { createOutboundUrlGuard } from './url-rules.ts'
+import { createTlsTrustStore } from './tls-trust-store.ts'
 
 export interface OriginClientOptions {
   /** The origin's host as in provider addresses. */

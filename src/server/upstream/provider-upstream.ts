@@ -2,7 +2,7 @@ import type { JsonObject } from '../../base/json.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatform, UnverifiedRelease } from '../../terraform/protocol/release-claim.ts'
+import type { PublishedPlatform, UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
 
 /** What every request to an upstream needs. */
 export interface UpstreamRequest {

@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { buildConnector, type Dispatcher, Pool, ProxyAgent } from 'undici'
-import { getUnbracketedHostname } from '../../base/net/authority.ts'
+import { getUnbracketedHostname } from '../../base/net/host-port.ts'
 import type { HttpProxy } from '../../base/net/proxy.ts'
 import { connectThroughSocks, type SocksProxy } from '../../base/net/socks.ts'
+import { sharedDnsLookup } from './dns-lookup.ts'
 import { withLenientHeaderParsing } from './lenient-responses.ts'
-import { sharedDnsLookup } from './name-lookup.ts'
 
 export interface ProxyDispatcherOptions<Proxy> {
   readonly proxy: Proxy

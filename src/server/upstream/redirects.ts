@@ -1,12 +1,12 @@
 import { performance } from 'node:perf_hooks'
 import type { Dispatcher } from 'undici'
-import { type BasicAuthLogin, formatBasicAuthHeader } from '../../base/net/basic-login.ts'
+import { type BasicAuthLogin, formatBasicAuthHeader } from '../../base/net/basic-auth.ts'
 import type { UpstreamAuthSelector, UpstreamAuthTarget } from './credentials.ts'
-import { invalidUpstreamResponseError, toUpstreamError } from './failure.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
-import type { HostRateLimitTracker } from './rate-limits.ts'
+import type { OutboundUrlGuard } from './outbound-url-guard.ts'
+import type { HostRateLimitTracker } from './rate-limit-tracker.ts'
 import { discardResponseBody, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
-import type { OutboundUrlGuard } from './url-rules.ts'
+import { invalidUpstreamResponseError, toUpstreamError } from './upstream-errors.ts'
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
 const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i

@@ -2,8 +2,8 @@ import type { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { abortableSleep, backoffMs } from './backoff.ts'
-import { AttemptFailed, abortedRequestError } from './failure.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
+import { AttemptFailed, abortedRequestError } from './upstream-errors.ts'
 
 export interface RetryOptions {
   /** The requested URL, with which every attempt starts. */

@@ -1,11 +1,11 @@
 import { MirrorError } from '../../base/errors.ts'
 import { parseRetryAfter } from './backoff.ts'
-import { type BodyReadOptions, readDecodedBody } from './body.ts'
 import type { UpstreamAuthSelector } from './credentials.ts'
-import { AttemptFailed, toUpstreamErrorFields } from './failure.ts'
-import { extractOriginErrorMessage } from './origin-text.ts'
-import type { HostRateLimitTracker } from './rate-limits.ts'
+import { extractOriginErrorMessage } from './origin-error-message.ts'
+import type { HostRateLimitTracker } from './rate-limit-tracker.ts'
 import { discardResponseBody, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import { type BodyReadOptions, readDecodedBody } from './response-body.ts'
+import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
 
 export interface ResponseStatusCheckOptions extends BodyReadOptions {
   readonly rateLimits: HostRateLimitTracker

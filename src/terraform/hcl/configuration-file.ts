@@ -9,7 +9,7 @@ import {
   isExpressionKind,
 } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
-import { evaluateStringArgument } from './needs.ts'
+import { evaluateStringArgument } from './requirement-scan.ts'
 import { NotConstant } from './value.ts'
 
 export interface ConstantString {

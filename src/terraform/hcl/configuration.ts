@@ -14,9 +14,9 @@ import type {
 } from './configuration-file.ts'
 import { CHILD_MODULE_IMPORT_KEY } from './configuration-file.ts'
 import type { ExpressionWithLine } from './hcl-body.ts'
-import { type FileAndLine, fileFaultToProblem, type ScanProblem } from './needs.ts'
 import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
+import { type FileAndLine, fileFaultToProblem, type ScanProblem } from './requirement-scan.ts'
 
 /** The merged declarations of all files of one module. Module calls are not followed. */
 export interface ModuleConfiguration extends Pick<FileDeclarations, 'locals' | 'variables' | 'hasBackend'> {

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { yieldToEventLoop } from '../../base/concurrency/pause.ts'
+import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { FileFault, MAX_HCL_FILE_LENGTH } from './file-fault.ts'
 import { getTerraformFileKind } from './file-names.ts'
@@ -14,8 +14,8 @@ import {
   PATH_MODULE_MARKER,
 } from './file-references.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
-import { scanModuleRequirements } from './module-needs.ts'
-import { type ScanProblem, startRequirementScan } from './needs.ts'
+import { scanModuleRequirements } from './module-requirements.ts'
+import { type ScanProblem, startRequirementScan } from './requirement-scan.ts'
 import { createInMemoryFiles, getParentPath, SourceTree } from './source-tree.ts'
 
 /** The files of a module package, by path. */

@@ -3,7 +3,7 @@ import { FileFault } from './file-fault.ts'
 import type { HclBody } from './hcl-body.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
-import { retainedSyntaxListener } from './kept-syntax.ts'
+import { retainedSyntaxListener } from './retained-syntax.ts'
 import type { HclObjectValue } from './value.ts'
 
 /**

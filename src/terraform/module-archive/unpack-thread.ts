@@ -1,4 +1,4 @@
-import { ResourceBudget } from '../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
 import { toProgramMissingError } from '../../base/runtime/program-files.ts'
 import type { SpoolFileOffset } from './spool.ts'

@@ -1,6 +1,6 @@
+import { CI_SYSTEMS, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './ci-system.ts'
 import { CA_PATH_PLACEHOLDER, type TerraformOrTofu, TOKEN_ENV_VARIABLE } from './client-configuration.ts'
 import { type GitConfigEntry, listInsteadOfRules, type MirroredGitHosts } from './git-rules.ts'
-import { CI_SYSTEMS, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './job-system.ts'
 
 /** Where the configuration of git is written. */
 export const GIT_CONFIG_TARGETS = ['gitconfig', ...CI_SYSTEMS] as const

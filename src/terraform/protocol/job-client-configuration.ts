@@ -1,3 +1,4 @@
+import { type CiSystem, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
   type ClientConfigurationOptions,
@@ -7,7 +8,6 @@ import {
 } from './client-configuration.ts'
 import { formatGitShellExports, shellEscapeExceptToken, TOKEN_SENTINEL } from './git-client-configuration.ts'
 import type { MirroredGitHosts } from './git-rules.ts'
-import { type CiSystem, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './job-system.ts'
 
 /** How a job authenticates: with a static token from its secrets, or with a JWT that its system issues. */
 export type CiJobCredentials = { readonly kind: 'token' } | { readonly kind: 'jwt'; readonly audience: string }

@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { stripUrlLogin } from '../../base/net/basic-login.ts'
+import { stripUrlLogin } from '../../base/net/basic-auth.ts'
 
 export interface ArchiveDigest {
   readonly algorithm: 'md5' | 'sha1' | 'sha256' | 'sha512'

@@ -1,6 +1,6 @@
 import { MirrorError } from '../../base/errors.ts'
 import { getFieldIgnoringCase, parseJsonObject } from '../../base/json.ts'
-import { findUrlLogin, stripUrlLogin } from '../../base/net/basic-login.ts'
+import { findUrlLogin, stripUrlLogin } from '../../base/net/basic-auth.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { parseRemoteModuleSource, type RemoteModuleSource } from './module-source.ts'
 

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { MirrorError, tryOrUndefined } from '../../base/errors.ts'
-import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from '../../base/net/basic-login.ts'
+import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from '../../base/net/basic-auth.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddress } from './module-address.ts'

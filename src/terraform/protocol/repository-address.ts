@@ -1,5 +1,5 @@
 import { MirrorError, parseOrUndefined } from '../../base/errors.ts'
-import { percentDecode } from '../../base/net/basic-login.ts'
+import { percentDecode } from '../../base/net/basic-auth.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { parseRemoteModuleSource } from './module-source.ts'
 

@@ -3,10 +3,10 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { PackageAuthentication } from '../protocol/authentication.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../protocol/platform.ts'
-import type { PlatformFetchResult, PublishedPlatform, UnverifiedRelease } from '../protocol/release-claim.ts'
-import { type AcceptedChecksums, ChecksumsVerifier, type VerificationRules } from './checksums-judge.ts'
+import type { PlatformFetchResult, PublishedPlatform, UnverifiedRelease } from '../protocol/unverified-release.ts'
+import { type AcceptedChecksums, ChecksumsVerifier, type VerificationRules } from './checksums-verifier.ts'
 
-export type { VerificationRules } from './checksums-judge.ts'
+export type { VerificationRules } from './checksums-verifier.ts'
 
 /** A package whose digest is established. Its bytes must still be compared with it. */
 export interface AuthenticatedPackage {

@@ -3,7 +3,7 @@ import type { Key } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
-import type { SigningKey } from '../protocol/release-claim.ts'
+import type { SigningKey } from '../protocol/unverified-release.ts'
 import { readSigningKeys } from './signing-keys.ts'
 
 /** Reads the publishers' public keys. `key` names the setting. @throws MirrorError `CONFIGURATION` */

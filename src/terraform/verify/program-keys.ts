@@ -1,9 +1,9 @@
 import { MirrorError } from '../../base/errors.ts'
 import { tryReadTextFile } from '../../base/files/text-file.ts'
 import { type MirroredProgram, programArchiveName } from '../protocol/programs.ts'
-import type { SigningKey, UnverifiedRelease } from '../protocol/release-claim.ts'
-import { VENDOR_SIGNING_KEYS } from './maker-keys.ts'
+import type { SigningKey, UnverifiedRelease } from '../protocol/unverified-release.ts'
 import { readSigningKeys } from './signing-keys.ts'
+import { VENDOR_SIGNING_KEYS } from './vendor-keys.ts'
 
 /**
  * The keys that must have signed a program: those in `file`, or else the vendor's. The result contains only public

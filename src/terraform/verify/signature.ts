@@ -1,7 +1,7 @@
 import type { Key, KeyID, SignaturePacket, Subkey } from 'openpgp'
 import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import type { VerifiedSigner } from '../protocol/authentication.ts'
-import type { SigningKey } from '../protocol/release-claim.ts'
+import type { SigningKey } from '../protocol/unverified-release.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 import { readSigningKeys } from './signing-keys.ts'
 

@@ -1,6 +1,6 @@
 import type { Key } from 'openpgp'
 import { getErrorMessage } from '../../base/errors.ts'
-import type { SigningKey } from '../protocol/release-claim.ts'
+import type { SigningKey } from '../protocol/unverified-release.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 
 /** The keys that an origin lists, as far as they could be read. */

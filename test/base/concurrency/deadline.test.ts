@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events'
 import { describe, expect, it, vi } from 'vitest'
 import { createDeadline, settledWithin } from '../../../src/base/concurrency/deadline.ts'
-import { awaitOriginOrTimeout } from '../../../src/server/mirror/patience.ts'
+import { awaitOriginOrTimeout } from '../../../src/server/mirror/origin-wait.ts'
 import { captureRejection, flushEventLoop, widgetProviderAddress } from '../../server/mirror/parts-fixture.ts'
 
 const what = { name: 'the thing', hostname: widgetProviderAddress.hostname }

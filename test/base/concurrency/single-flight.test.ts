@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { SingleFlight } from '../../../src/base/concurrency/single-flight.ts'
-import { ClientFetchTracker } from '../../../src/server/mirror/client-work.ts'
+import { ClientFetchTracker } from '../../../src/server/mirror/client-fetch-tracker.ts'
 import { flushEventLoop } from '../../server/mirror/parts-fixture.ts'
 
 it('concurrent callers with the same key share one run and its result', async () => {

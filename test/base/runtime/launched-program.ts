@@ -1,4 +1,4 @@
-import { receiveLauncherSignals, restartWithBundledNode } from '../../../src/base/runtime/packed-node.ts'
+import { receiveLauncherSignals, restartWithBundledNode } from '../../../src/base/runtime/bundled-node.ts'
 
 /* A program behind the launcher. It prints each signal that it listens for, and SIGUSR2 makes it exit with 7. */
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 
 function run(line: string, token = '') {
   return runCommand(['client-config', ...line.split(' ')], { TERRAMIRROR_TOKEN: token })

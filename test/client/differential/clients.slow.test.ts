@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { ZipFile } from 'yazl'
 import { findClients, findPrograms } from '../../clients.ts'
-import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
@@ -17,8 +17,8 @@ import {
   type TestLaptop,
   waitForProcessResult,
 } from '../laptop.ts'
+import { ExecComparisonFixture } from './exec-comparison.ts'
 import { normalizeClientOutput, snapshotDirectory } from './observations.ts'
-import { ExecComparisonFixture } from './world.ts'
 
 const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find(({ product }) => product === name) ?? [])
 const [terragrunt = ''] = findPrograms('terragrunt')

@@ -14,7 +14,7 @@ import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms, runsAsRoot } from '../../prerequisites.ts'
 import { getClientCommandName, type LaptopRunResult, type TestLaptop, waitForProcessResult } from '../laptop.ts'
-import { ExecComparisonFixture } from './world.ts'
+import { ExecComparisonFixture } from './exec-comparison.ts'
 
 const [client] = findClients()
 const [terragrunt = ''] = findPrograms('terragrunt')

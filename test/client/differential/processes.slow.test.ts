@@ -7,14 +7,14 @@ import type { Readable } from 'node:stream'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { PROJECT_ROOT } from '../../../packaging/bundle.ts'
-import { ENV_PRESERVING_EXEC_SCRIPT } from '../../../src/base/runtime/run-unchanged.ts'
+import { ENV_PRESERVING_EXEC_SCRIPT } from '../../../src/base/runtime/env-preserving-exec.ts'
 import { findPrograms } from '../../clients.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { bufferBody, jsonReply } from '../../fixtures/origin/reply.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { PROGRAM, PROGRAM_ENTRY_POINT } from '../../programs.ts'
 import { type TestLaptop, waitForProcessResult } from '../laptop.ts'
-import { ExecComparisonFixture } from './world.ts'
+import { ExecComparisonFixture } from './exec-comparison.ts'
 
 /** Stands in for the clients and for git, and saves what it was started with. */
 const PROBE = `#!/bin/sh

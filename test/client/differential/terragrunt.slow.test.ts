@@ -9,7 +9,7 @@ import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { PROGRAM } from '../../programs.ts'
 import { formatRequiredProviders, type LaptopRunOptions, LOCK_FILE, type TestLaptop } from '../laptop.ts'
-import { ExecComparisonFixture } from './world.ts'
+import { ExecComparisonFixture } from './exec-comparison.ts'
 
 const [TERRAFORM, TOFU] = ['registry.terraform.io', 'registry.opentofu.org']
 const TOKEN = 'for-the-origin'

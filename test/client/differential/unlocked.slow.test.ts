@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients } from '../../clients.ts'
-import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms } from '../../prerequisites.ts'
@@ -17,8 +17,8 @@ import {
   type TestLaptop,
   waitForProcessResult,
 } from '../laptop.ts'
+import { ExecComparisonFixture } from './exec-comparison.ts'
 import { normalizeClientOutput, snapshotDirectory } from './observations.ts'
-import { ExecComparisonFixture } from './world.ts'
 
 /** Terraform versions order their steps differently. For the first client, the prepare tests cover most `CASES`. */
 const clients = findClients()

@@ -7,8 +7,8 @@ import { spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { fetchRoutingOutcome, type GatewayTestRequest } from '../http.ts'
 import { createResources, expectResourceStatus, GATEWAY_API_VERSION, kubeObject, patchResource } from './api.ts'
+import { BackgroundProcess } from './background-process.ts'
 import { clusterCa } from './control-plane.ts'
-import { BackgroundProcess } from './daemon.ts'
 import {
   buildMirrorEndpointSlice,
   expectOutcomeOnAllReplicas,

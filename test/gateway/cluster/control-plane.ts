@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Agent, request } from 'undici'
 import type { KubernetesResource } from '../../deploy/kubernetes.ts'
 import { createTestCa } from '../../fixtures/tls-fixture.ts'
-import { BackgroundProcess } from './daemon.ts'
+import { BackgroundProcess } from './background-process.ts'
 
 if (process.env.ISOLATED_CLUSTER === undefined || Object.keys(networkInterfaces()).join() !== 'lo') {
   throw new Error('kube-proxy changes the firewall, so this must run in its own network: npm run test:cluster')

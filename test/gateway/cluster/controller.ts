@@ -13,10 +13,7 @@ import {
   patchResource,
   waitForGatewayAddress,
 } from './api.ts'
-import { KUBECONFIG, killApiServer, readKubeAuditEvents, snapshotEtcd, startApiServer } from './control-plane.ts'
-import { BackgroundProcess } from './daemon.ts'
-import { SHIPPED_MANIFESTS, toPerReplicaRequests } from './installation.ts'
-import { gatewayReplicas, IMAGE_ENTRYPOINT } from './kubelet.ts'
+import { BackgroundProcess } from './background-process.ts'
 import {
   ACCEPTED_CONDITIONS,
   BACKEND_V1,
@@ -25,7 +22,10 @@ import {
   baseGateway,
   expectRoutingOutcomes,
   INFRA_NAMESPACE,
-} from './replay.ts'
+} from './conformance.ts'
+import { KUBECONFIG, killApiServer, readKubeAuditEvents, snapshotEtcd, startApiServer } from './control-plane.ts'
+import { SHIPPED_MANIFESTS, toPerReplicaRequests } from './installation.ts'
+import { gatewayReplicas, IMAGE_ENTRYPOINT } from './kubelet.ts'
 
 const rulesTo = (name: string) => [{ backendRefs: [{ name, port: 8080 }] }]
 const ROUTE = kubeObject(GATEWAY_API_VERSION, 'HTTPRoute', `${INFRA_NAMESPACE}/steady`, {

@@ -15,8 +15,8 @@ import {
   kubeObject,
   patchResource,
 } from './api.ts'
+import { BackgroundProcess } from './background-process.ts'
 import { clusterCa } from './control-plane.ts'
-import { BackgroundProcess } from './daemon.ts'
 
 /** Stands in for the scheduler and the kubelet. Gateway pods run the real program, and other pods an echo server. */
 

@@ -30,8 +30,9 @@ import {
   patchResource,
   readManifests,
 } from './api.ts'
+import { BackgroundProcess } from './background-process.ts'
+import { ACCEPTED_CONDITIONS } from './conformance.ts'
 import { clusterCa, KUBECONFIG } from './control-plane.ts'
-import { BackgroundProcess } from './daemon.ts'
 import {
   expectOutcomeOnAllReplicas,
   getShippedManifest,
@@ -42,7 +43,6 @@ import {
   toPerReplicaRequests,
 } from './installation.ts'
 import { gatewayReplicas } from './kubelet.ts'
-import { ACCEPTED_CONDITIONS } from './replay.ts'
 
 const BASE = `https://${MIRROR_HOST}/`
 const SECRET_LISTENER = {

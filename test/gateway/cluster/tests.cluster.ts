@@ -1,14 +1,14 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { expectResourceStatus } from './api.ts'
+import { applyConformanceBaseManifests } from './conformance.ts'
+import { defineExtendedConformanceTests } from './conformance-extended.ts'
+import { defineCoreRequestConformanceTests } from './conformance-requests.ts'
+import { defineCoreStatusConformanceTests } from './conformance-statuses.ts'
 import { defineApiOutageTests, defineControllerTests } from './controller.ts'
 import { defineHelmChartTests } from './helm-chart.ts'
 import { getShippedManifest, installCrds, installGateway } from './installation.ts'
 import { gatewayReplicas } from './kubelet.ts'
 import { defineMirrorRouteTests } from './mirror-route.ts'
-import { applyConformanceBaseManifests } from './replay.ts'
-import { defineExtendedConformanceTests } from './replay-extended.ts'
-import { defineCoreRequestConformanceTests } from './replay-requests.ts'
-import { defineCoreStatusConformanceTests } from './replay-statuses.ts'
 
 /* `npm run test:cluster`. All tests share one cluster and run in this order. To run a part: `-- -t 'setup|Core'`. */
 

@@ -5,12 +5,12 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { OriginStateList } from '../../../src/admin-api/stock.ts'
+import { OriginStateList } from '../../../src/admin-api/inventory.ts'
 import { startForwardProxy } from '../../fixtures/proxy-fixture.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
-import { adminErrorBody, STUB_ADMIN_TOKEN } from '../admin-routes.ts'
-import { StubAdminServer } from '../admin-stand-in.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
+import { adminErrorBody, STUB_ADMIN_TOKEN } from '../stub-admin-routes.ts'
+import { StubAdminServer } from '../stub-admin-server.ts'
 
 let api: StubAdminServer
 

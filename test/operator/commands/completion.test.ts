@@ -3,11 +3,11 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { CachedModulePage, CachedPackagePage } from '../../../src/admin-api/stock.ts'
+import { CachedModulePage, CachedPackagePage } from '../../../src/admin-api/inventory.ts'
 import { MIRROR_PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
 import { QUOTED_PROGRAM } from '../../programs.ts'
-import { StubAdminServer } from '../admin-stand-in.ts'
 import { sampleModule, samplePackage } from '../samples.ts'
+import { StubAdminServer } from '../stub-admin-server.ts'
 
 const run = promisify(execFile)
 

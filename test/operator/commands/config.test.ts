@@ -1,12 +1,12 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
-import { OriginStateList } from '../../../src/admin-api/stock.ts'
+import { OriginStateList } from '../../../src/admin-api/inventory.ts'
 import { decodeTextFile } from '../../../src/command-line/text-files.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import { parseWarmSource } from '../../../src/terraform/protocol/warm-source.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 
 const AUTH = `auth:\n  tokens:\n    ci: { sha256: ${'9f2c'.repeat(16)} }\n`

@@ -1,11 +1,16 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PinSet, PinSetPage, PurgeResult, RefreshResult } from '../../../src/admin-api/changes.ts'
 import { ExplainResult } from '../../../src/admin-api/explain.ts'
-import { CachedModulePage, CachedPackagePage, MirrorStatistics, OriginStateList } from '../../../src/admin-api/stock.ts'
+import {
+  CachedModulePage,
+  CachedPackagePage,
+  MirrorStatistics,
+  OriginStateList,
+} from '../../../src/admin-api/inventory.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { adminErrorBody } from '../admin-routes.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 import { SAMPLE_STATISTICS, SAMPLE_TIMESTAMP, sampleModule, samplePackage } from '../samples.ts'
+import { adminErrorBody } from '../stub-admin-routes.ts'
 
 let api: MockedAdminApi
 

@@ -1,10 +1,9 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PinSet } from '../../../src/admin-api/changes.ts'
+import { CachedPackagePage } from '../../../src/admin-api/inventory.ts'
 import { Job, type JobEvent, JobPage, JobWithItems } from '../../../src/admin-api/jobs.ts'
-import { CachedPackagePage } from '../../../src/admin-api/stock.ts'
 import { WarmPlan, WarmStartedResponse } from '../../../src/admin-api/warm.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
-import { adminErrorBody } from '../admin-routes.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 import {
   SAMPLE_TIMESTAMP,
@@ -13,6 +12,7 @@ import {
   samplePackage,
   sampleRunningJob,
 } from '../samples.ts'
+import { adminErrorBody } from '../stub-admin-routes.ts'
 
 let api: MockedAdminApi
 

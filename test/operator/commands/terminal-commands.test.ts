@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PurgeResult } from '../../../src/admin-api/changes.ts'
+import { CachedPackagePage } from '../../../src/admin-api/inventory.ts'
 import { Job, JobWithItems } from '../../../src/admin-api/jobs.ts'
-import { CachedPackagePage } from '../../../src/admin-api/stock.ts'
 import { WarmStartedResponse } from '../../../src/admin-api/warm.ts'
-import { StubAdminServer } from '../admin-stand-in.ts'
 import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../pseudo-terminal.ts'
 import { sampleFailedJobItem, sampleFinishedJob, samplePackage, sampleRunningJob } from '../samples.ts'
+import { StubAdminServer } from '../stub-admin-server.ts'
 
 let api: StubAdminServer
 let cancelled: PromiseWithResolvers<void>

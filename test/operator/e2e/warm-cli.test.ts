@@ -12,8 +12,8 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { createZipArchive } from '../../fixtures/origin/provider-archive.ts'
 import { fileReply } from '../../fixtures/origin/reply.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../fixtures/terraform-cli.ts'
+import { openDiskWarmFixture } from '../../server/operations/warm/disk-warm-fixture.ts'
 import { buildWarmJobRequest } from '../../server/operations/warm/warm-fixture.ts'
-import { openDiskWarmFixture } from '../../server/operations/warm/warm-host.ts'
 
 /** Checks that a warmed cache has everything that the real `terraform init` needs, without the origin. */
 

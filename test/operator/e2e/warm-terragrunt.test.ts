@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import { expect, test } from 'vitest'
 import { findPrograms } from '../../clients.ts'
-import { runAdminCommand } from '../../fixtures/git-stage.ts'
+import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
@@ -11,7 +11,7 @@ import { bufferBody } from '../../fixtures/origin/reply.ts'
 import { publishSampleModules } from '../../fixtures/origin/sample-modules.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 
 const [terragrunt] = findPrograms('terragrunt')
 const missing = !hasPrograms('terragrunt') || terraformAvailable() === undefined

@@ -5,13 +5,13 @@ import { scanDirectoryForWarm } from '../../../src/operator/warm/configuration-d
 import { readWarmConfigurations } from '../../../src/server/operations/warm/configuration-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import { buildWarmJobRequest } from '../../server/operations/warm/warm-fixture.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 import {
   expandInterpolationMarkers,
   formatScanProblems,
   type HclFilesByPath,
   listRemoteModuleCalls,
-} from '../../terraform/hcl/read-needs.ts'
+} from '../../terraform/hcl/scan-fixture.ts'
 
 let tempDir: Awaited<ReturnType<typeof createTempDirectory>>
 

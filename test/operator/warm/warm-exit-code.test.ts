@@ -7,8 +7,8 @@ import { getJobExitCode } from '../../../src/operator/job/result.ts'
 import { buildWarmRequest } from '../../../src/operator/warm/warm-request.ts'
 import { formatRequiredProviders } from '../../client/laptop.ts'
 import { createWarmFixture, runWarmJob } from '../../server/operations/warm/warm-fixture.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
-import type { HclFilesByPath } from '../../terraform/hcl/read-needs.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
+import type { HclFilesByPath } from '../../terraform/hcl/scan-fixture.ts'
 
 const call = (source: string, more = '') => `module "m" {\n  source = ${source}\n  ${more}\n}\n`
 const unit = (source: string) => `terraform {\n  source = ${source}\n}\n`

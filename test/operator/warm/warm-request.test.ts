@@ -2,7 +2,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { buildWarmRequest, type WarmCommandArguments } from '../../../src/operator/warm/warm-request.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 
 const defaults: WarmCommandArguments = {
   args: [],

@@ -3,8 +3,8 @@ import { connect } from 'node:net'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { listAdminRoutes } from '../../../src/server/admin/admin-app.ts'
-import { type AdminTestServer, startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-stage.ts'
-import { createStubAdminOperations, SAMPLE_JOB_ID, sampleCachedPackage } from './stand-ins.ts'
+import { type AdminTestServer, startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-test-server.ts'
+import { createStubAdminOperations, SAMPLE_JOB_ID, sampleCachedPackage } from './stub-operations.ts'
 
 const operations = createStubAdminOperations()
 let server: AdminTestServer

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { AuditLog } from '../../../src/server/admin/audit-log.ts'
 import { MemoryStateStore } from '../store/memory/memory-state-store.ts'
-import { startAdminTestServer } from './admin-stage.ts'
+import { startAdminTestServer } from './admin-test-server.ts'
 
 const entry = { who: 'admin.token', client: '127.0.0.1', action: 'pin', result: 'done', requestId: 'r' } as const
 

@@ -4,8 +4,8 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { JobEvent } from '../../../src/admin-api/jobs.ts'
-import { type AdminTestServer, startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-stage.ts'
-import { createStubAdminOperations, SAMPLE_JOB_ID, sampleJob, sampleJobItem } from './stand-ins.ts'
+import { type AdminTestServer, startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-test-server.ts'
+import { createStubAdminOperations, SAMPLE_JOB_ID, sampleJob, sampleJobItem } from './stub-operations.ts'
 
 const PATH = `/admin/api/v1/jobs/${SAMPLE_JOB_ID}/events`
 

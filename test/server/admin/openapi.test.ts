@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { listAdminRoutes } from '../../../src/server/admin/admin-app.ts'
-import { type AdminTestRequest, type AdminTestServer, startAdminTestServer } from './admin-stage.ts'
-import { createOpenApiValidator, type OpenApiValidator } from './document-check.ts'
-import { SAMPLE_JOB_ID } from './stand-ins.ts'
+import { type AdminTestRequest, type AdminTestServer, startAdminTestServer } from './admin-test-server.ts'
+import { createOpenApiValidator, type OpenApiValidator } from './openapi-validator.ts'
+import { SAMPLE_JOB_ID } from './stub-operations.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the document is what is tested
 let document: any

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { listAdminRoutes } from '../../../src/server/admin/admin-app.ts'
-import { type AdminTestServer, startAdminTestServer } from './admin-stage.ts'
-import { createStubAdminOperations, SAMPLE_JOB_ID } from './stand-ins.ts'
+import { type AdminTestServer, startAdminTestServer } from './admin-test-server.ts'
+import { createStubAdminOperations, SAMPLE_JOB_ID } from './stub-operations.ts'
 
 const alice = { sha256: hash('sha256', 'secret-of-alice'), role: 'write' } as const
 const bob = { sha256: hash('sha256', 'secret-of-bob'), role: 'read' } as const

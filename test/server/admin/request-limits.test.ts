@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { expect, test } from 'vitest'
-import { startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-stage.ts'
+import { startAdminTestServer, TEST_ADMIN_TOKEN } from './admin-test-server.ts'
 
 /** An operation that stays unfinished until it is released. */
 function createBlockedOperation<T>(result: T) {

@@ -1,11 +1,11 @@
-import { Violation } from './answer-format.ts'
+import type { ExpectedCacheModel } from './cache-model.ts'
 import type { ChaosMirrorProcess } from './chaos-mirror.ts'
 import type { ChaosRequestOptions, ChaosResponse } from './client.ts'
-import type { ChaosResponseChecker } from './judge.ts'
-import type { ExpectedCacheModel } from './knowledge.ts'
-import { type ChaosRequest, toRequestPath } from './question.ts'
+import type { OriginVersionModel } from './origin-model.ts'
 import type { SeededRandom } from './random.ts'
-import type { OriginVersionModel } from './truth.ts'
+import { type ChaosRequest, toRequestPath } from './request.ts'
+import type { ChaosResponseChecker } from './response-checker.ts'
+import { Violation } from './response-format.ts'
 import type { ChaosOriginModel } from './world.ts'
 
 /** Requests that may run during the following steps. */

@@ -1,7 +1,7 @@
 import type { ChaosRun } from './chaos.ts'
 import { type ArchiveSizeClass, type ReleaseSigningMode, UNSIGNED_ALLOWED_HOST } from './edition.ts'
-import type { ChaosRequest } from './question.ts'
-import { OriginProviderModel, OriginVersionModel } from './truth.ts'
+import { OriginProviderModel, OriginVersionModel } from './origin-model.ts'
+import type { ChaosRequest } from './request.ts'
 
 /** Providers that are published sooner or later. */
 const PROVIDERS = [

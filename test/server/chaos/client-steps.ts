@@ -1,6 +1,6 @@
 import type { ChaosRun } from './chaos.ts'
 import { pickPublishedProvider, pickRandomPlatform, pickRandomRequest, pickRequestForProvider } from './choices.ts'
-import { type ChaosRequest, toOriginRequestScope } from './question.ts'
+import { type ChaosRequest, toOriginRequestScope } from './request.ts'
 import type { ChaosStep } from './step.ts'
 
 const BACKGROUND = 0.35

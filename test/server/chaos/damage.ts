@@ -2,7 +2,7 @@ import { chmod, open, readdir, readFile, rm, stat, truncate, utimes } from 'node
 import { join } from 'node:path'
 import type { ChaosRun } from './chaos.ts'
 import { pickPublishedProvider, pickRandomPlatform } from './choices.ts'
-import type { OriginVersionModel } from './truth.ts'
+import type { OriginVersionModel } from './origin-model.ts'
 
 export function getBlobPath(dataDir: string, digest: string): string {
   return join(dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest)

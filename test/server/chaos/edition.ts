@@ -3,7 +3,7 @@ import { createOriginSigningKey, type OriginSigningKey } from '../../fixtures/or
 import { createZipArchive } from '../../fixtures/origin/provider-archive.ts'
 import type { PublishProviderOptions } from '../../fixtures/origin/release.ts'
 import { readReplyBody } from '../../fixtures/origin/reply.ts'
-import type { ExpectedVerificationResult, OriginArchiveModel, ReleaseArchiveSet } from './truth.ts'
+import type { ExpectedVerificationResult, OriginArchiveModel, ReleaseArchiveSet } from './origin-model.ts'
 
 /** How an edition is signed, rightly or wrongly. */
 export type ReleaseSigningMode =

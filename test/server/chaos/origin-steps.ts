@@ -12,10 +12,10 @@ import {
 } from './choices.ts'
 import { UNSIGNED_ALLOWED_HOST } from './edition.ts'
 import { shiftMirrorClock } from './mirror-steps.ts'
-import type { ChaosRequest } from './question.ts'
+import { type OriginFaultRecipe, type OriginRequestScope, pickFaultRecipe } from './origin-faults.ts'
+import { OriginProviderModel, OriginVersionModel } from './origin-model.ts'
+import type { ChaosRequest } from './request.ts'
 import type { ChaosStep } from './step.ts'
-import { type OriginFaultRecipe, type OriginRequestScope, pickFaultRecipe } from './trouble.ts'
-import { OriginProviderModel, OriginVersionModel } from './truth.ts'
 
 const MAX_FAULTS = 4
 /** Longer than a version list stays fresh. */

@@ -1,6 +1,8 @@
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import type { OriginRequestKind } from '../../fixtures/origin/origin-request.ts'
 import type { PublishProviderOptions } from '../../fixtures/origin/release.ts'
+import { CpuContentionMonitor } from './cpu-contention-monitor.ts'
+import { DuplicateDownloadDetector } from './duplicate-download-detector.ts'
 import {
   type ArchiveSizeClass,
   createExtraSigningKeys,
@@ -11,17 +13,15 @@ import {
   type ReleaseSigningMode,
   toSigningOptions,
 } from './edition.ts'
-import { CpuContentionMonitor } from './machine-watch.ts'
-import { OriginFaultTracker, toTestOriginProviderName } from './origin-troubles.ts'
-import { beginTimePeriod, ClockOffsetHistory, endTimePeriod, type FuzzyTimePeriod } from './timeline.ts'
-import type { OriginFaultRecipe, OriginRequestScope } from './trouble.ts'
+import { OriginFaultTracker, toTestOriginProviderName } from './origin-fault-tracker.ts'
+import type { OriginFaultRecipe, OriginRequestScope } from './origin-faults.ts'
 import {
   OriginProviderModel,
   type OriginVersionModel,
   type PublishedReleaseEdition,
   type ReleaseArchiveSet,
-} from './truth.ts'
-import { DuplicateDownloadDetector } from './twin-watch.ts'
+} from './origin-model.ts'
+import { beginTimePeriod, ClockOffsetHistory, endTimePeriod, type FuzzyTimePeriod } from './timeline.ts'
 
 /**
  * The origin's current and past releases and faults. All changes to the origin go through this class, so the model

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { forEachConcurrently } from '../../../src/base/concurrency/each.ts'
+import { forEachConcurrently } from '../../../src/base/concurrency/for-each-concurrently.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import {

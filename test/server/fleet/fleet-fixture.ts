@@ -14,7 +14,7 @@ import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { bufferBody } from '../../fixtures/origin/reply.ts'
 import { PROGRAM_ENTRY_POINT } from '../../programs.ts'
-import { type BucketFaultProxy, startBucketFaultProxy } from './bucket-link.ts'
+import { type BucketFaultProxy, startBucketFaultProxy } from './bucket-fault-proxy.ts'
 import { type LoopbackServer, TEST_AWS_ENV, TEST_BUCKET_NAME } from './s3-server.ts'
 
 export const FLEET_SHARED_KEY = 'the-key-of-the-fleet-in-these-tests-0123456789'

@@ -1,7 +1,7 @@
 import { request } from 'node:http'
 import { pipeline } from 'node:stream'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import { startReverseProxy } from '../../fixtures/tls-front.ts'
+import { startReverseProxy } from '../../fixtures/reverse-proxy.ts'
 import { startLoopbackHttpServer } from './s3-server.ts'
 
 /** A load balancer that terminates TLS. */

@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { createInternalContext } from '../../../src/server/mirror/call.ts'
+import { createInternalContext } from '../../../src/server/mirror/request-context.ts'
 import { formatItemAddress, type ItemKind, parseFullItemAddress } from '../../../src/terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'

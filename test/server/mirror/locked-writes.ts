@@ -1,5 +1,5 @@
 import { formatPackageName, type PackageId, type ReleaseId } from '../../../src/server/cache/item-name.ts'
-import type { ProviderStore } from '../../../src/server/mirror/providers/cached-providers.ts'
+import type { ProviderStore } from '../../../src/server/mirror/providers/provider-store.ts'
 import type {
   ArchiveRecord,
   ReleaseRecord,

@@ -17,7 +17,7 @@ import type {
   PublishedPlatform,
   UnverifiedChecksums,
   UnverifiedRelease,
-} from '../../../src/terraform/protocol/release-claim.ts'
+} from '../../../src/terraform/protocol/unverified-release.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 import type { OriginSigningKey } from '../../fixtures/origin/origin-key.ts'
 

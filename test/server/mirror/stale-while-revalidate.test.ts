@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
-import { GitRepositoryService } from '../../../src/server/mirror/repositories/repositories.ts'
+import { GitRepositoryService } from '../../../src/server/mirror/repositories/git-repository-service.ts'
 import { RepositoryUpdater } from '../../../src/server/mirror/repositories/repository-updates.ts'
 import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
 import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'

@@ -8,7 +8,7 @@ import { stringify } from 'yaml'
 import { findPrograms } from '../../clients.ts'
 import { freePort } from '../../fixtures/free-port.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { createTempDirectory } from '../store/temp-folder.ts'
+import { createTempDirectory } from '../store/temp-directory.ts'
 
 /** `deploy/monitoring` of the project. */
 export const MONITORING_CONFIG_DIRECTORY = fileURLToPath(new URL('../../../deploy/monitoring', import.meta.url))

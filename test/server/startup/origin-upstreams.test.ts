@@ -7,14 +7,14 @@ import { loadConfig } from '../../../src/config/load.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import { findOriginConfig, OriginUpstreamPool } from '../../../src/server/startup/origin-upstreams.ts'
 import type { UpstreamMetricsObserver } from '../../../src/server/upstream/observer.ts'
-import { OriginHealthTracker } from '../../../src/server/upstream/origin-states.ts'
+import { OriginHealthTracker } from '../../../src/server/upstream/origin-health-tracker.ts'
 import { type Hostname, parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../../../src/terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { captureRejection } from '../mirror/parts-fixture.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
-import { createTempDirectory } from '../store/temp-folder.ts'
+import { createTempDirectory } from '../store/temp-directory.ts'
 
 let stack: AsyncDisposableStack
 let directory: string

@@ -10,7 +10,7 @@ import { loadConfig } from '../../../src/config/load.ts'
 import { type RunningServer, startServer } from '../../../src/server/startup/server.ts'
 import { freePort } from '../../fixtures/free-port.ts'
 import { captureRejection } from '../mirror/parts-fixture.ts'
-import { createTempDirectory } from '../store/temp-folder.ts'
+import { createTempDirectory } from '../store/temp-directory.ts'
 
 let stack: AsyncDisposableStack
 let directory: string

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
 import { formatStartNotice, type StartNoticeServerInfo } from '../../../src/server/startup/start-notice.ts'
-import { createTempDirectory } from '../store/temp-folder.ts'
-import { SAMPLE_CA_PEM } from '../ui/authority-pem.ts'
+import { createTempDirectory } from '../store/temp-directory.ts'
+import { SAMPLE_CA_PEM } from '../ui/sample-ca.ts'
 
 const server: StartNoticeServerInfo = {
   url: 'https://localhost:8443/',

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { createLog } from '../../../src/base/log.ts'
-import { BucketRetryPolicy } from '../../../src/server/store/bucket/bucket-waits.ts'
+import { BucketRetryPolicy } from '../../../src/server/store/bucket/bucket-retry-policy.ts'
 import { FleetKeyring } from '../../../src/server/store/bucket/fleet-keys.ts'
 
 test('a signed bucket record fails verification if it is altered, renamed or checked with another key', () => {

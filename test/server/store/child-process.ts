@@ -3,16 +3,16 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 
-const SCRIPT = fileURLToPath(new URL('data-folder-child.ts', import.meta.url))
+const SCRIPT = fileURLToPath(new URL('data-directory-child.ts', import.meta.url))
 
-/** A running `data-folder-child.ts`. Disposing kills it with SIGKILL and waits for its end. */
+/** A running `data-directory-child.ts`. Disposing kills it with SIGKILL and waits for its end. */
 export interface DataDirectoryProcess extends AsyncDisposable {
   readonly process: ChildProcess
   /** The first line that it printed: `open`, or an error. */
   readonly firstLine: string
 }
 
-/** Starts `data-folder-child.ts` and waits for its first line. */
+/** Starts `data-directory-child.ts` and waits for its first line. */
 export async function spawnDataDirectoryProcess(
   dataDir: string,
   mode: 'hold' | 'write',

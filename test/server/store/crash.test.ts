@@ -6,7 +6,7 @@ import { pino } from 'pino'
 import { expect, test } from 'vitest'
 import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 import { spawnDataDirectoryProcess } from './child-process.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 async function assertIntact(directory: DataDirectory): Promise<number> {
   let blobs = 0

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 test('a damaged record that cannot be moved to the quarantine counts as missing, and can be written again', async () => {
   await using directory = await createTempDirectory()

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { sha256Hex } from '../../../src/server/store/digest.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let store: DiskBlobStore

@@ -7,7 +7,7 @@ import { silentLog } from '../../../src/base/log.ts'
 import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { prefers } from '../../prerequisites.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 /** A file system of 2 MB in memory, unmounted when disposed; undefined where mounting is not permitted. */
 async function mountSmall(options = 'size=2m'): Promise<(AsyncDisposable & { path: string }) | undefined> {

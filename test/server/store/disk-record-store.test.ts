@@ -4,7 +4,7 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let store: DiskRecordStore

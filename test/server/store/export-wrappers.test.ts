@@ -5,9 +5,9 @@ import { setTimeout } from 'node:timers/promises'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { packTar } from '../../../src/base/files/tar.ts'
-import { invalidExportError } from '../../../src/server/store/directory-entry.ts'
-import { unpackExportArchive } from '../../../src/server/store/disk/directory-archive.ts'
+import { unpackExportArchive } from '../../../src/server/store/disk/export-archive.ts'
 import { decompressExport } from '../../../src/server/store/disk/export-wrappers.ts'
+import { invalidExportError } from '../../../src/server/store/export-entry.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
 function tarOf(files: Record<string, Buffer>): Promise<Buffer> {

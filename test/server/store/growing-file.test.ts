@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
 import { GrowingFile } from '../../../src/server/store/disk/growing-file.ts'
 import { TempFile } from '../../../src/server/store/disk/temp-file.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 const MIB = 1024 * 1024
 

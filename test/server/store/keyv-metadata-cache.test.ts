@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
-import { KeyvFileAdapter } from '../../../src/server/store/disk/metadata-files.ts'
+import { KeyvFileAdapter } from '../../../src/server/store/disk/keyv-file-adapter.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
-import { createTempDirectory } from './temp-folder.ts'
+import { createTempDirectory } from './temp-directory.ts'
 
 let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let lines: { level: number; msg: string; failures: number }[]

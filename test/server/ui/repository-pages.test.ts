@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { readAdminToken } from '../../fixtures/admin-client.ts'
-import { GitTestbed, getGitItemName } from '../../fixtures/git-stage.ts'
+import { GitTestbed, getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { signInToConsole } from './console-client.ts'

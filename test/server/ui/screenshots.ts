@@ -1,9 +1,9 @@
 import { fileURLToPath } from 'node:url'
 import type { Browser } from 'playwright-core'
 import { startShowcaseMirror } from '../../../demo/showcase.ts'
-import { createSetupPageRenderer } from '../../../src/server/ui/page.ts'
-import { SAMPLE_CA_PEM } from './authority-pem.ts'
+import { createSetupPageRenderer } from '../../../src/server/ui/setup-page.ts'
 import { launchBrowser } from './browser.ts'
+import { SAMPLE_CA_PEM } from './sample-ca.ts'
 
 /**
  * `npm run screenshots` regenerates the images in docs/images: the top of a typical mirror's setup page, and the

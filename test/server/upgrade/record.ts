@@ -3,7 +3,7 @@ import { mkdir, mkdtempDisposable, readFile, rename, writeFile } from 'node:fs/p
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
-import { GitTestbed } from '../../fixtures/git-stage.ts'
+import { GitTestbed } from '../../fixtures/git-testbed.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { buildRelease } from '../../upgrade/build-release.ts'

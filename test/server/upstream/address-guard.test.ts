@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { classifyIpAddress } from '../../../src/server/upstream/address-guard.ts'
-import { createOutboundUrlGuard } from '../../../src/server/upstream/url-rules.ts'
+import { createOutboundUrlGuard } from '../../../src/server/upstream/outbound-url-guard.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
 import {
   catchMirrorError,

@@ -2,10 +2,10 @@ import { Readable } from 'node:stream'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseRetryAfter } from '../../../src/server/upstream/backoff.ts'
-import { AttemptFailed } from '../../../src/server/upstream/failure.ts'
-import { HostRateLimitTracker } from '../../../src/server/upstream/rate-limits.ts'
+import { HostRateLimitTracker } from '../../../src/server/upstream/rate-limit-tracker.ts'
 import type { OriginResponse } from '../../../src/server/upstream/response.ts'
-import { measureCpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
+import { AttemptFailed } from '../../../src/server/upstream/upstream-errors.ts'
+import { measureCpuMs } from '../../terraform/protocol/parser-assertions.ts'
 import {
   archiveRequest,
   catchMirrorError,

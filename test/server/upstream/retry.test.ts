@@ -1,8 +1,8 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
-import { AttemptFailed } from '../../../src/server/upstream/failure.ts'
 import { RequestRetrier, type RetryOptions } from '../../../src/server/upstream/retry.ts'
+import { AttemptFailed } from '../../../src/server/upstream/upstream-errors.ts'
 import { catchMirrorError } from './origin-fixture.ts'
 
 const url = new URL('https://registry.test.example/provider.zip')

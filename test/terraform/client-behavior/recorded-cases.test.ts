@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { describeWithTestVectors } from '../protocol/vectors.ts'
-import { METADATA_CASE_CHECKS } from './document-cases.ts'
 import { HASH_CASE_CHECKS } from './hash-cases.ts'
-import { strictVersionJsonSchema } from './mirror-documents.ts'
+import { METADATA_CASE_CHECKS } from './metadata-cases.ts'
+import { strictVersionJsonSchema } from './network-mirror-schemas.ts'
 import { type RecordedClientBehavior, readRecordedClientBehavior } from './recorded-cases.ts'
-import { startValidatingMirrorSetup, type ValidatingMirrorSetup } from './stage.ts'
 import { HTTP_STATUS_CASE_CHECKS } from './status-cases.ts'
 import { URL_CASE_CHECKS } from './url-cases.ts'
+import { startValidatingMirrorSetup, type ValidatingMirrorSetup } from './validating-setup.ts'
 
 /**
  * Each recorded case shows how the real client reacts to a mirror's response. These tests reproduce it at the origin of

@@ -1,7 +1,7 @@
 import { expect } from 'vitest'
 import type { TestMirrorResponse } from '../../fixtures/mirror-fixture.ts'
 import type { FaultBehavior } from '../../fixtures/origin/fault.ts'
-import type { ProtocolCaseCheck } from './case.ts'
+import type { ProtocolCaseCheck } from './recorded-case-check.ts'
 import type { RecordedProtocolCase } from './recorded-cases.ts'
 import {
   DEFAULT_TEST_PLATFORM,
@@ -9,7 +9,7 @@ import {
   overrideDownloadMetadata,
   RATE_LIMITED_HOST,
   type ValidatingMirrorSetup,
-} from './stage.ts'
+} from './validating-setup.ts'
 
 /** Cases about statuses, redirects, archives and credentials. */
 export const HTTP_STATUS_CASE_CHECKS: readonly ProtocolCaseCheck[] = [

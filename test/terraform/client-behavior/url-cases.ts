@@ -1,14 +1,14 @@
 import { request } from 'node:http'
 import { expect } from 'vitest'
 import type { JsonResponseBody, TestProviderRelease } from '../../fixtures/origin/release.ts'
-import type { HashCaseCheck } from './case.ts'
+import type { HashCaseCheck } from './recorded-case-check.ts'
 import type { RecordedHashCase } from './recorded-cases.ts'
 import {
   DEFAULT_TEST_PLATFORM,
   DEFAULT_TEST_VERSION,
   SIGNATURE_REQUIRED_HOST,
   type ValidatingMirrorSetup,
-} from './stage.ts'
+} from './validating-setup.ts'
 
 /** Cases about base URLs, archive URLs and media types. */
 export const URL_CASE_CHECKS: readonly HashCaseCheck[] = [

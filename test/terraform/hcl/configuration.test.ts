@@ -1,10 +1,10 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import type { InitRequirements } from '../../../src/terraform/hcl/needs.ts'
+import type { InitRequirements } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { formatProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
-import { type HclFilesByPath, listRemoteModuleCalls, scanRequirements } from './read-needs.ts'
+import { type HclFilesByPath, listRemoteModuleCalls, scanRequirements } from './scan-fixture.ts'
 
 /** `{ 'registry.terraform.io/hashicorp/aws': '~> 5.0' }`, with an empty string if there is no constraint. */
 function constraintsOf({ providers }: InitRequirements): Record<string, string> {

@@ -8,7 +8,7 @@ import {
   type HclFilesByPath,
   listRemoteModuleCalls,
   scanRequirements,
-} from './read-needs.ts'
+} from './scan-fixture.ts'
 
 const call = (source: string, more = '') => `module "m" {\n  source = ${source}\n  ${more}\n}\n`
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { parseCliConfig } from '../../../src/terraform/hcl/client-settings.ts'
+import { parseCliConfig } from '../../../src/terraform/hcl/cli-config.ts'
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../../src/terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { scanRequirements } from './read-needs.ts'
+import { scanRequirements } from './scan-fixture.ts'
 
 it.each(['null.second', 'null', 'true.a'])(
   'provider = %s is read as a provider reference, not as a keyword',

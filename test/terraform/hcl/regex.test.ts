@@ -4,13 +4,13 @@ import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { EMPTY_EVALUATION_SCOPE, evaluateExpression } from '../../../src/terraform/hcl/evaluation.ts'
 import { parseHclExpression } from '../../../src/terraform/hcl/expression-syntax.ts'
-import { startRequirementScan } from '../../../src/terraform/hcl/needs.ts'
-import { scanRootRequirements } from '../../../src/terraform/hcl/root-needs.ts'
+import { startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { createTestSourceTree, formatScanProblems, listRemoteModuleCalls, scanRequirements } from './read-needs.ts'
+import { createTestSourceTree, formatScanProblems, listRemoteModuleCalls, scanRequirements } from './scan-fixture.ts'
 
 const quote = (text: string) => JSON.stringify(text).replaceAll('{', '\\u007b')
 const words = (text: TemplateStringsArray) => String.raw(text).trim().split(/\s+/)

@@ -3,11 +3,11 @@ import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
-import type { InitRequirements } from '../../../src/terraform/hcl/needs.ts'
+import type { InitRequirements } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 import {
   expandInterpolationMarkers,
   formatScanProblems,
@@ -15,7 +15,7 @@ import {
   listInitRuns,
   listRemoteModuleCalls,
   scanRequirements,
-} from './read-needs.ts'
+} from './scan-fixture.ts'
 
 const UNIT = 'live/app/terragrunt.hcl'
 const block = (head: string, ...lines: string[]) => `${head} {\n${lines.join('\n')}\n}\n`

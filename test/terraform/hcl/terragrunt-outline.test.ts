@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { readFileDeclarations } from '../../../src/terraform/hcl/configuration-file.ts'
 import { parseHcl } from '../../../src/terraform/hcl/hcl-syntax.ts'
 import { GeneratedHclOutline } from '../../../src/terraform/hcl/terragrunt/outline.ts'
-import { expandInterpolationMarkers } from './read-needs.ts'
+import { expandInterpolationMarkers } from './scan-fixture.ts'
 
 const marks = fc.array(
   fc.constantFrom('{', '}', '(', ']', '#', '//', '/*', '=', '<<E', ' ', 'version', '\\"', '\\\\', '$#{'),

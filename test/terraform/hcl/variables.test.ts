@@ -4,14 +4,14 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { startRequirementScan } from '../../../src/terraform/hcl/needs.ts'
-import { scanRootRequirements } from '../../../src/terraform/hcl/root-needs.ts'
+import { startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
 import { findVarInCliArgs } from '../../../src/terraform/hcl/variable-arguments.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 import {
   createTestSourceTree,
   expandInterpolationMarkers,
@@ -19,7 +19,7 @@ import {
   type HclFilesByPath,
   listRemoteModuleCalls,
   scanRequirements,
-} from './read-needs.ts'
+} from './scan-fixture.ts'
 
 /** One variable `v`, how it is given, an expression that uses it, and the value of that expression. */
 interface Case {

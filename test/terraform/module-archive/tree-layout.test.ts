@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { type FileOrLinkEntry, flattenModuleTree } from '../../../src/terraform/module-archive/tree-layout.ts'
-import { catchMirrorError, resultOrMirrorError } from '../protocol/only-mirror-errors.ts'
+import { catchMirrorError, resultOrMirrorError } from '../protocol/parser-assertions.ts'
 
 const LIMITS = { downloadBytes: 1_000, unpackedBytes: 1_000, files: 20 }
 

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { unpackModuleArchive } from '../../../src/terraform/module-archive/unpack.ts'
 import { unpackModuleInWorker } from '../../../src/terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../src/terraform/protocol/module-source.ts'
-import { TempSourceDirectory } from '../../fixtures/archive-fixture.ts'
+import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
 const LIMITS = { unpackedBytes: 200_000_000, files: 1_000 }

@@ -10,7 +10,7 @@ import {
 } from '../../../src/terraform/protocol/git-client-configuration.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
-import { createTempDirectory } from '../../server/store/temp-folder.ts'
+import { createTempDirectory } from '../../server/store/temp-directory.ts'
 
 const hosts = { 'github.com': {}, 'git.acme.example:8443': {} }
 const options = { baseUrl: 'https://mirror.example/x/', hosts, client: 'terraform' } as const

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { formatHopsHeader, parseHopsHeader } from '../../../src/terraform/protocol/hops.ts'
-import { measureCpuMs } from './only-mirror-errors.ts'
+import { measureCpuMs } from './parser-assertions.ts'
 
 test('the Terramirror-Hops header lists mirror instances in order, nearest last', () => {
   expect(parseHopsHeader(formatHopsHeader(['a', 'b-1'], 'c'))).toEqual(['a', 'b-1', 'c'])

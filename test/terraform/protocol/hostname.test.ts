@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { displayHostname, parseHostname, splitHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 
 const CANONICAL = /^[a-z0-9-]+(\.[a-z0-9-]+)*(:\d+)?$/
 

@@ -6,7 +6,7 @@ import {
   parseModuleAddress,
   parseModuleAddressText,
 } from '../../../src/terraform/protocol/module-address.ts'
-import { catchMirrorError, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, resultOrMirrorError } from './parser-assertions.ts'
 
 const PARTS = { hostname: 'reg.test', namespace: 'acme', name: 'net', targetSystem: 'aws' }
 

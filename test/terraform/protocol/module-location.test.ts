@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { type ModuleDownloadResponse, parseModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
 import { formatModuleSource } from '../../../src/terraform/protocol/module-source.ts'
-import { catchMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError } from './parser-assertions.ts'
 
 const ENDPOINT = new URL('https://reg.test/api/v1/modules/acme/net/aws/1.0.0/download')
 

@@ -8,7 +8,7 @@ import {
   type ParsedModuleSource,
   parseModuleSource,
 } from '../../../src/terraform/protocol/module-source.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 import { describeWithTestVectors, readJsonTestVector } from './vectors.ts'
 
 /** A short text for comparison. */

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { parseModuleVersions } from '../../../src/terraform/protocol/module-versions.ts'
 import { parseModuleVersion, parseVersion, sortVersions } from '../../../src/terraform/protocol/versions/version.ts'
 import { sharedData } from '../../shared-data.ts'
-import { catchMirrorError, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, resultOrMirrorError } from './parser-assertions.ts'
 import { describeWithTestVectors, readJsonTestVector } from './vectors.ts'
 
 const SOURCE = { host: 'reg.test', upstreamUrl: 'https://reg.test/v1/modules/a/b/c/versions?x=secret' }

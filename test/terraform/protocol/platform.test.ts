@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { formatPlatform, parsePlatform, toPlatform } from '../../../src/terraform/protocol/platform.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 
 describe('parsePlatform', () => {
   it.each(['linux_amd64', 'darwin_arm64', 'windows_386', 'plan9_arm', 'solaris_amd64'])(

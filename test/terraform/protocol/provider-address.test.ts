@@ -6,7 +6,7 @@ import {
   parseProviderAddress,
   parseProviderAddressText,
 } from '../../../src/terraform/protocol/provider-address.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 
 const HOST = 'registry.terraform.io'
 

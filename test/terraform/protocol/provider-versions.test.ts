@@ -6,7 +6,7 @@ import { isMirrorError } from '../../../src/base/errors.ts'
 import { isJsonObject } from '../../../src/base/json.ts'
 import { parseProviderVersions } from '../../../src/terraform/protocol/provider-versions.ts'
 import { compareVersions } from '../../../src/terraform/protocol/versions/version.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from './vectors.ts'
 
 const source = {

@@ -4,7 +4,7 @@ import {
   parseRepositoryAddress,
   parseRepositoryModuleCall,
 } from '../../../src/terraform/protocol/repository-address.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 
 describe('parseRepositoryAddress', () => {
   it.each([

@@ -8,7 +8,7 @@ import {
   findServiceUrl,
   parseDiscoveryDocument,
 } from '../../../src/terraform/protocol/service-discovery.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from './vectors.ts'
 
 const hostname = parseHostname('reg.example.test')

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { TempSourceDirectory } from '../../fixtures/archive-fixture.ts'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../protocol/vectors.ts'
 import { toCanonicalVersion } from './client-rules.ts'
-import type { FakeSiteResponse } from './data-origin.ts'
+import type { FakeSiteResponse } from './metadata-origin.ts'
 import { createRecordedSite } from './recorded-site.ts'
 import { startMirrorForFakeSite } from './registry-mirror.ts'
 

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { FakeSiteHandler, FakeSiteResponse } from './data-origin.ts'
 import { listDataSetFiles, readDataSetFile } from './data-set.ts'
+import type { FakeSiteHandler, FakeSiteResponse } from './metadata-origin.ts'
 
 /** A module's address without the host, and the tags of its repository. */
 export interface DataSetModule {

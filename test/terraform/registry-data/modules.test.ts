@@ -15,8 +15,8 @@ import {
   renderModuleVersionsJson,
   stripLeadingV,
 } from './module-site.ts'
+import { forEachConcurrently, NamedCounters } from './named-counters.ts'
 import { startMirrorForFakeSite } from './registry-mirror.ts'
-import { forEachConcurrently, NamedCounters } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
 const DERIVED_DIRECTORY = 'v1-derived/v1/modules/'

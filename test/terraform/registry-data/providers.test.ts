@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { describeWithTestVectors } from '../protocol/vectors.ts'
 import { findInstallableVersions, hasSupportedPluginProtocol, type InstallableVersion } from './client-rules.ts'
 import { type DataSetProvider, readDataSetProviders } from './data-set.ts'
+import { forEachConcurrently, NamedCounters } from './named-counters.ts'
 import { type MirrorJsonResponse, type RegistryDataMirror, startMirrorForDataSet } from './registry-mirror.ts'
-import { forEachConcurrently, NamedCounters } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
 /** Each version takes about fourteen requests to the origin. */

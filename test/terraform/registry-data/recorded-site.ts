@@ -1,5 +1,5 @@
 import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
-import type { FakeSiteHandler, FakeSiteResponse } from './data-origin.ts'
+import type { FakeSiteHandler, FakeSiteResponse } from './metadata-origin.ts'
 
 /** Serves responses by their full URL. Everything else is a 404. */
 export function createRecordedSite(responses: Readonly<Record<string, FakeSiteResponse | string>>): FakeSiteHandler {

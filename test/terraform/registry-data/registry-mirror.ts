@@ -3,7 +3,7 @@ import { Agent, request } from 'node:https'
 import { Worker } from 'node:worker_threads'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { createTestCa } from '../../fixtures/tls-fixture.ts'
-import { type FakeSiteHandler, startMetadataOnlyOrigin } from './data-origin.ts'
+import { type FakeSiteHandler, startMetadataOnlyOrigin } from './metadata-origin.ts'
 
 /** The hosts that download metadata links to, besides the registries. */
 const DOWNLOAD_HOSTS = ['github.com', 'releases.hashicorp.com', 'releases.example.com']

@@ -1,6 +1,6 @@
 import { parentPort, workerData } from 'node:worker_threads'
-import { startMetadataOnlyOrigin } from './data-origin.ts'
 import { readDataSetProviders } from './data-set.ts'
+import { startMetadataOnlyOrigin } from './metadata-origin.ts'
 import { createFakeProviderRegistry } from './registry-site.ts'
 
 /** Serves the whole data set as a registry. Posts its address to the parent, and exits on any message. */

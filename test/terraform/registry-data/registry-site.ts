@@ -1,18 +1,18 @@
 import { createOriginSigningKey, type OriginSigningKey } from '../../fixtures/origin/origin-key.ts'
-import type { FakeSiteHandler, FakeSiteResponse } from './data-origin.ts'
 import {
   type DataSetPlatformArchive,
   type DataSetProviderFile,
   type DataSetProviderVersion,
   readDataSetSigningKeys,
 } from './data-set.ts'
+import type { FakeSiteHandler, FakeSiteResponse } from './metadata-origin.ts'
 import {
   type GpgPublicKeyEntry,
   renderProviderDownloadJson,
   renderProviderVersionsJson,
   renderSha256Sums,
   toGpgPublicKeyEntry,
-} from './v1-documents.ts'
+} from './render-responses.ts'
 
 export interface FakeRegistryProvider {
   /** `NAMESPACE/TYPE`. */

@@ -13,7 +13,7 @@ import type {
   PublishedPlatform,
   SigningKey,
   UnverifiedChecksums,
-} from '../../../src/terraform/protocol/release-claim.ts'
+} from '../../../src/terraform/protocol/unverified-release.ts'
 import { authenticateRelease, type VerificationRules } from '../../../src/terraform/verify/authenticate-release.ts'
 import {
   daysFromFixedNow,

@@ -8,7 +8,12 @@ import {
   type TerraformWorkspace,
   terraformAvailable,
 } from '../../fixtures/terraform-cli.ts'
-import { makeUnusualZips, makeZipWithManyFiles, UNUSUAL_ZIP_PROVIDER_TYPE, type UnusualZipCase } from './odd-zips.ts'
+import {
+  makeUnusualZips,
+  makeZipWithManyFiles,
+  UNUSUAL_ZIP_PROVIDER_TYPE,
+  type UnusualZipCase,
+} from './unusual-zips.ts'
 import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
 import { createScratchDirectory, type ScratchDirectory } from './zip-fixture.ts'
 

@@ -1,5 +1,5 @@
 import * as openpgp from 'openpgp'
-import type { SigningKey } from '../../../src/terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
 
 /** In whole seconds, which is OpenPGP's precision. All generated keys and signatures are dated relative to it. */
 export const FIXED_NOW = new Date('2026-11-30T12:00:00Z')

@@ -3,14 +3,14 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { hashPackageZip } from '../../../src/terraform/verify/package-h1.ts'
 import { findZipSafetyProblem } from '../../../src/terraform/verify/package-safety.ts'
+import { makeUncompressedZip } from './stored-zip.ts'
 import {
   makeSmallZipEntries,
   makeUnusualZips,
   makeZipWithHiddenEntries,
   makeZipWithManyFiles,
   withDeclaredEntrySizes,
-} from './odd-zips.ts'
-import { makeUncompressedZip } from './stored-zip.ts'
+} from './unusual-zips.ts'
 import { hasTestVectors, testVectorUrl } from './vectors.ts'
 import { createScratchDirectory, makeZip } from './zip-fixture.ts'
 

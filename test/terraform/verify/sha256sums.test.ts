@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { parseSha256Sums } from '../../../src/terraform/verify/sha256sums.ts'
-import { measureCpuMs } from '../protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../protocol/parser-assertions.ts'
 import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
 
 const A = 'a'.repeat(64)

@@ -4,7 +4,7 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, createWorkspace, formatHostBlock, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { createTempGpgKeyring, hasGpg } from './gpg-fixture.ts'
 import type { SignatureCase } from './signature-case.ts'
-import { keyFormatCases, multipleSignerCases, realKeyCases, signatureFormatCases } from './signature-form-cases.ts'
+import { keyFormatCases, multipleSignerCases, realKeyCases, signatureFormatCases } from './signature-format-cases.ts'
 import {
   gpgSignatureCases,
   keyRevocationCases,

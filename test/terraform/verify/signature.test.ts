@@ -1,6 +1,6 @@
 import * as openpgp from 'openpgp'
 import { describe, expect, it } from 'vitest'
-import type { SigningKey } from '../../../src/terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
 import {
   daysFromFixedNow,

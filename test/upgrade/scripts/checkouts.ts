@@ -1,5 +1,5 @@
 import { formatRequiredProviders } from '../../client/laptop.ts'
-import { getGitItemName } from '../../fixtures/git-stage.ts'
+import { getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 

@@ -1,16 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import type { Log } from '../../../base/log.ts'
 import { detectItemKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { ListPage } from '../list-page.ts'
+import { BackgroundThrottle } from './background-throttle.ts'
 import { type CachedItem, isSameCachedItem } from './cached-item.ts'
 import { InventoryJournal } from './inventory-journal.ts'
 import { type InventoryJournalEntry, toInventoryLine, toInventorySnapshotLines } from './inventory-line.ts'
 import { CachedItemIndex, type CachedItemQuery } from './item-index.ts'
 import type { ItemRecordStore } from './item-records.ts'
-import { BackgroundThrottle } from './pace.ts'
 
 /** At startup, a new snapshot is written if more changes than this follow the last one. */
 const MIN_CHANGES_AT_START = 1_000

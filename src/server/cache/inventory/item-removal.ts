@@ -1,7 +1,7 @@
 import { formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { parseItemName } from '../item-name.ts'
-import type { PinSetStore } from '../pins/pinned-sets.ts'
+import type { PinSetStore } from '../pins/pin-set-store.ts'
 import { type CachedItem, isSameCachedItem } from './cached-item.ts'
 import type { ItemRecordStore, LockedVersionItems } from './item-records.ts'
 

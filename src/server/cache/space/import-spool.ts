@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import prettyBytes from 'pretty-bytes'
 import { MirrorError } from '../../../base/errors.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
-import type { TempWorkspaceProvider } from './counted-workspaces.ts'
 import type { DiskSpaceLedger } from './space-ledger.ts'
 import { getWaterMarkLimits } from './space-limits.ts'
+import type { TempWorkspaceProvider } from './space-tracking-workspaces.ts'
 
 const READ_BYTES = 256 * 1024
 /** The free space is measured again after this many bytes. */

@@ -6,6 +6,7 @@ import {
   type NonArchiveEvictors,
   type SpareSpaceBlobs,
 } from './eviction-sources.ts'
+import { cacheFullError, tooLargeForCacheError, tooLargeForDiskError } from './space-errors.ts'
 import {
   type DiskSpaceLimits,
   type DiskSpaceUsage,
@@ -14,7 +15,6 @@ import {
   getWaterMarkLimits,
 } from './space-limits.ts'
 import { type DiskSpaceRequest, DiskSpaceRequestQueue } from './space-queue.ts'
-import { cacheFullError, tooLargeForCacheError, tooLargeForDiskError } from './space-refusal.ts'
 import {
   DiskSpaceReservation,
   type ReservationIncrement,

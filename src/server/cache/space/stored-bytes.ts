@@ -1,4 +1,4 @@
-import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { BlobStat, BlobStore } from '../../store/blob-store.ts'
 
 export interface BlobTotals {

@@ -1,5 +1,5 @@
 import type { Context } from 'hono'
-import type { SignedLink } from '../../access/gate.ts'
+import type { SignedLink } from '../../access/access-gate.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
 

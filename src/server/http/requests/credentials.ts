@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { parse } from 'hono/utils/cookie'
 import { REQUIRE_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
-import type { RequestCredentials } from '../../access/gate.ts'
+import type { RequestCredentials } from '../../access/access-gate.ts'
 
 /** Holds the session of a browser that signed in to the catalog. */
 export const SESSION_COOKIE = 'terramirror-session'

@@ -3,8 +3,8 @@ import type { HttpBindings } from '@hono/node-server'
 import type { Context } from 'hono'
 import { routePath } from 'hono/route'
 import type { MirrorError } from '../../../base/errors.ts'
-import type { RequestCaller } from '../../access/gate.ts'
-import type { CacheOutcome } from '../../mirror/call.ts'
+import type { RequestCaller } from '../../access/access-gate.ts'
+import type { CacheOutcome } from '../../mirror/request-context.ts'
 import { nextRequestId } from './request-id.ts'
 
 /** What is known about a request while it is handled. It becomes one log line and one count in the metrics. */

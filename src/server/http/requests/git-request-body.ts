@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { finished, PassThrough } from 'node:stream'
 import { createGunzip } from 'node:zlib'
-import { type BudgetShare, createOverloadedError, ResourceBudget } from '../../../base/concurrency/budget.ts'
+import { type BudgetShare, createOverloadedError, ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 
 const MIB = 1024 * 1024

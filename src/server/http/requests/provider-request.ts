@@ -10,7 +10,7 @@ import {
 import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { PackageId } from '../../cache/item-name.ts'
 import type { ArchiveDeliveryMode } from '../../mirror/providers/archive-download.ts'
-import type { ProviderService } from '../../mirror/providers/providers.ts'
+import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
 
 export interface ProviderRouteParts {

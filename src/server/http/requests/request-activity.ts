@@ -1,12 +1,12 @@
 import { ACCESS_DENIED_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import { getTokenHolderName, type TokenHolder } from '../../../base/token-holder.ts'
 import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
-import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
-import type { ActivityRecorder } from '../../operations/activity/activity.ts'
+import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-record.ts'
-import { isGitUserAgent } from './client-program.ts'
+import type { ActivityRecorder } from '../../operations/activity/activity-recorder.ts'
 import type { HttpExchange } from './exchange.ts'
-import type { FinishedRequest, RequestHistory } from './request-account.ts'
+import type { FinishedRequest, RequestHistory } from './request-recorder.ts'
+import { isGitUserAgent } from './user-agent.ts'
 
 type Fields = Readonly<Record<string, string>>
 

@@ -3,7 +3,7 @@ import { getCookie } from 'hono/cookie'
 import { z } from 'zod'
 import { MirrorError } from '../../../base/errors.ts'
 import { parseJson } from '../../../base/json.ts'
-import type { BrowserLogin, SignedInUser } from '../../access/gate.ts'
+import type { BrowserLogin, SignedInUser } from '../../access/access-gate.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from './exchange.ts'
 
 /** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in concurrently. */

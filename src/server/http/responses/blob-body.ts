@@ -4,7 +4,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { BlobReader } from '../../store/blob-store.ts'
 import type { ByteRange } from '../requests/byte-range.ts'
 import { BufferPool } from './buffer-pool.ts'
-import { type PooledChunk, SharedChunkCache } from './shared-chunks.ts'
+import { type PooledChunk, SharedChunkCache } from './shared-chunk-cache.ts'
 
 /** The bytes to write, and what to call as they are sent. */
 export interface ResponseBodyRange extends ByteRange {

@@ -4,8 +4,8 @@ import { formatPlatform, type Platform } from '../../../terraform/protocol/platf
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ProviderDownloadLinks } from '../../../terraform/protocol/provider-registry.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { SignedLink } from '../../access/gate.ts'
-import type { ModuleArchiveLocation } from '../../mirror/modules/module-archives.ts'
+import type { SignedLink } from '../../access/access-gate.ts'
+import type { ModuleArchiveLocation } from '../../mirror/modules/module-archive-cache.ts'
 
 /**
  * Every URL that this mirror sends is built here. URLs are relative to the response that contains them, so that they

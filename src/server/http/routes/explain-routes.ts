@@ -10,18 +10,18 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import { findExactVersion } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { asWarmListSubdirectory } from '../../../terraform/protocol/warm-source.ts'
-import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
-import { queryParentForItem, queryParentForRef } from '../../operations/wanted/ask-parent.ts'
+import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import {
   assertSealedMirrorHasRef,
   checkInitRequirement,
   type RequirementCheckParts,
-} from '../../operations/wanted/check-need.ts'
-import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../../operations/warm/wanted-version.ts'
+} from '../../operations/wanted/check-requirement.ts'
+import { queryParentForItem, queryParentForRef } from '../../operations/wanted/query-parent.ts'
+import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../../operations/warm/requested-version.ts'
 import { getCallerView } from '../requests/caller.ts'
-import { createClientRequestContext } from '../requests/client-call.ts'
+import { createClientRequestContext } from '../requests/client-request-context.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
-import { sendMetadataResponse } from '../responses/document-response.ts'
+import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
 /** The ref goes on the wanted list, where it must be a single word. */
 const PLAIN_REF = /^\w[\w./+@-]{0,127}$/

@@ -8,14 +8,18 @@ import {
 import { buildModuleVersionsResponse } from '../../../terraform/protocol/module-registry.ts'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { ModuleService } from '../../mirror/modules/modules.ts'
+import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import { toAbsoluteLinkIfPublic } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
-import { createClientRequestContext, createModuleArchiveContext, withoutIdleTimeout } from '../requests/client-call.ts'
+import {
+  createClientRequestContext,
+  createModuleArchiveContext,
+  withoutIdleTimeout,
+} from '../requests/client-request-context.ts'
 import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import { respondToArchiveHead, sendArchive } from '../responses/archive-response.ts'
-import { sendMetadataResponse } from '../responses/document-response.ts'
 import { formatModuleDownloadLink } from '../responses/links.ts'
+import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
 const MEDIA_TYPE = 'application/gzip'
 /** A module archive is sent only once it is complete. */

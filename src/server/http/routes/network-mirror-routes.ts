@@ -5,13 +5,12 @@ import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../terraform
 import type { PackageHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import { addValidityCondition, type RequestContext } from '../../mirror/call.ts'
-import type { ProviderService } from '../../mirror/providers/providers.ts'
+import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
+import { addValidityCondition, type RequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getCallerView, signLinkForCaller } from '../requests/caller.ts'
-import { createClientRequestContext } from '../requests/client-call.ts'
-import { acceptsOnlyH1Hashes, isOpenTofuUserAgent, prefersOnlyZhHashes } from '../requests/client-program.ts'
+import { createClientRequestContext } from '../requests/client-request-context.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import {
   type ProviderRouteParts,
@@ -19,11 +18,12 @@ import {
   parseRequestedProvider,
   parseRequestedRelease,
 } from '../requests/provider-request.ts'
-import { sendMetadataResponse } from '../responses/document-response.ts'
+import { acceptsOnlyH1Hashes, isOpenTofuUserAgent, prefersOnlyZhHashes } from '../requests/user-agent.ts'
 import { mapsToHttp404 } from '../responses/error-response.ts'
-import type { HotResponseCache } from '../responses/hot-documents.ts'
+import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { formatProviderArchiveLink } from '../responses/links.ts'
-import { prefetchNewestReleaseIfSlow } from './head-start.ts'
+import { sendMetadataResponse } from '../responses/metadata-response.ts'
+import { prefetchNewestReleaseIfSlow } from './newest-release-prefetch.ts'
 import { servePackageArchive, serveUncompressedArchive } from './package-archive.ts'
 
 /** Clients do not report their platform. Most run on `linux_amd64`, or on the same machine as the mirror. */

@@ -4,10 +4,10 @@ import { formatReleaseName, type PackageId } from '../../cache/item-name.ts'
 import { InProgressArchiveReader } from '../../mirror/providers/archive-progress.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
 import { getCallerView } from '../requests/caller.ts'
-import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-call.ts'
-import { isOpenTofuUserAgent } from '../requests/client-program.ts'
+import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
 import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
 import { type ProviderRouteParts, parseRequestedPackage } from '../requests/provider-request.ts'
+import { isOpenTofuUserAgent } from '../requests/user-agent.ts'
 import {
   requestsWholeArchive,
   respondToArchiveHead,

@@ -3,7 +3,7 @@ import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
 import { getTokenHolderName } from '../../../base/token-holder.ts'
-import type { BrowserLogin } from '../../access/gate.ts'
+import type { BrowserLogin } from '../../access/access-gate.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
 import { getCallerView } from '../requests/caller.ts'
@@ -11,7 +11,7 @@ import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../reques
 import { formatReturnToQuery } from '../requests/single-sign-on.ts'
 import { type ErrorResponseBody, toErrorResponse, toErrorResponseBody } from '../responses/error-response.ts'
 import { EXTRA_MANUAL_FILES, type InstalledManual, resolveMovedManualPage } from './manual.ts'
-import { limitConcurrentPageViews } from './view-limit.ts'
+import { limitConcurrentPageViews } from './page-view-limit.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPathHint {

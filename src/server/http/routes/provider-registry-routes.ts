@@ -4,7 +4,7 @@ import { buildDownloadMetadata, buildProviderVersionsResponse } from '../../../t
 import { formatReleaseName } from '../../cache/item-name.ts'
 import { toAbsoluteLinkIfPublic } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
-import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-call.ts'
+import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import {
   type ProviderRouteParts,
@@ -12,8 +12,8 @@ import {
   parseRequestedProvider,
   parseRequestedRelease,
 } from '../requests/provider-request.ts'
-import { sendMetadataResponse } from '../responses/document-response.ts'
 import { buildProviderDownloadLinks } from '../responses/links.ts'
+import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
 
 /**

@@ -12,15 +12,15 @@ import {
   programReleaseDirectory,
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { SigningKey } from '../../../terraform/protocol/release-claim.ts'
+import type { SigningKey } from '../../../terraform/protocol/unverified-release.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { CacheResult } from '../../mirror/call.ts'
+import type { CacheResult } from '../../mirror/request-context.ts'
 import { assertProgramDownloadsEnabled, type CallerView } from '../../mirror/view.ts'
 import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
-import { createClientRequestContext } from '../requests/client-call.ts'
+import { createClientRequestContext } from '../requests/client-request-context.ts'
 import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import type { ProviderRouteParts } from '../requests/provider-request.ts'
-import { sendMetadataResponse } from '../responses/document-response.ts'
+import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
 
 export const RELEASES_BASE_PATH = `/${PROGRAM_RELEASES_PATH}`

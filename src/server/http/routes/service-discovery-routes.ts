@@ -11,14 +11,14 @@ import { type Hostname, parseHostname } from '../../../terraform/protocol/hostna
 import { assertItemVersion, type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { LOGIN_SETTINGS_PATH } from '../../../terraform/protocol/login.ts'
 import { buildDiscoveryDocument } from '../../../terraform/protocol/provider-registry.ts'
-import type { LoginDiscovery } from '../../access/gate.ts'
+import type { LoginDiscovery } from '../../access/access-gate.ts'
 import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
 import { findMatchingPublicUrl } from '../requests/base-url.ts'
 import { getCallerView } from '../requests/caller.ts'
-import { isTerraformOrOpenTofu } from '../requests/client-program.ts'
 import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
-import { sendMetadataResponse } from '../responses/document-response.ts'
+import { isTerraformOrOpenTofu } from '../requests/user-agent.ts'
 import { buildServiceDiscoveryLinks } from '../responses/links.ts'
+import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
 export interface ServiceDiscoveryRouteParts {
   /** Undefined without `auth.login`. */

@@ -3,8 +3,8 @@ import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
-import { scanModuleRequirements } from '../../../terraform/hcl/module-needs.ts'
-import { type InitRequirements, startRequirementScan } from '../../../terraform/hcl/needs.ts'
+import { scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
+import { type InitRequirements, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import {
   createInMemoryFiles,
   getParentPath,

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type { InitRequirements } from '../../../terraform/hcl/needs.ts'
+import type { InitRequirements } from '../../../terraform/hcl/requirement-scan.ts'
 import { formatModuleSource, parseModuleSource } from '../../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 

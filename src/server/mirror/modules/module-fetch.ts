@@ -5,15 +5,14 @@ import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/document-limit.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { FetchObserver } from '../../cache/observer.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
 import { type ModuleUpstreamLookup, notCachedError, type UpstreamAvailability } from '../upstreams.ts'
-import type { ModuleStore } from './cached-modules.ts'
 import {
   acceptAnyModuleContent,
   assertModuleUnchanged,
@@ -26,6 +25,7 @@ import type { FleetModuleSync, ModuleOriginFetch } from './module-fleet.ts'
 import type { ModuleVersionLists } from './module-lists.ts'
 import { listModuleArchiveStates, type ModuleRecord } from './module-record.ts'
 import type { ModuleRecorder, ModuleRecordUpdate, PackedModuleArchive } from './module-recorder.ts'
+import type { ModuleStore } from './module-store.ts'
 
 /** The timeout for downloading a module. A repository with a long history takes minutes. */
 const DOWNLOAD_TIMEOUT_MS = 15 * 60_000

@@ -1,4 +1,4 @@
-import { mapInBatches } from '../../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../../base/concurrency/map-in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { asCanonicalModuleAddress, formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
@@ -12,9 +12,9 @@ import type {
 } from '../../cache/inventory/item-records.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { ModuleStore } from './cached-modules.ts'
 import { moduleCallsRecordSchema } from './module-calls.ts'
 import { listModuleArchiveStates, ModuleRecord, toCachedModuleItem } from './module-record.ts'
+import type { ModuleStore } from './module-store.ts'
 
 export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
   readonly kind = 'module'

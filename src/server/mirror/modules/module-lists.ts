@@ -11,13 +11,13 @@ import {
 } from '../../../terraform/protocol/versions/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import { moduleVersionSchema } from '../../cache/stored-record.ts'
-import type { CacheResult, RequestContext } from '../call.ts'
 import { chooseOriginOrBucketError } from '../fleet-failure.ts'
 import type { FleetVersionSource } from '../fleet-versions.ts'
-import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../origin-lists.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
 import { type ModuleUpstreamLookup, notCachedError, type UpstreamAvailability } from '../upstreams.ts'
-import type { ModuleStore } from './cached-modules.ts'
+import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../version-list-cache.ts'
 import type { ModuleRecord } from './module-record.ts'
+import type { ModuleStore } from './module-store.ts'
 
 /** What a list needs from the record of a cached version. */
 type CachedVersion = Pick<ModuleRecord, 'version' | 'tieOrder'>

@@ -8,11 +8,11 @@ import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
 import { purgedDuringFetchError } from '../upstreams.ts'
-import type { ModuleStore } from './cached-modules.ts'
 import type { ModuleContentCheck } from './module-change.ts'
 import { assertModuleUnchanged } from './module-change.ts'
 import type { FleetModuleSync } from './module-fleet.ts'
 import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
+import type { ModuleStore } from './module-store.ts'
 
 const MAX_EARLIER_STATES = 5
 /** By how much `withEscapedCopy` may multiply the files of a module. */

@@ -1,4 +1,4 @@
-import { ResourceBudget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { FetchObserver } from '../../cache/observer.ts'

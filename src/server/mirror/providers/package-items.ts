@@ -1,4 +1,4 @@
-import { mapInBatches } from '../../../base/concurrency/in-batches.ts'
+import { mapInBatches } from '../../../base/concurrency/map-in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { tryParsePlatform } from '../../../terraform/protocol/platform.ts'
 import { asCanonicalProviderAddress, formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -19,7 +19,7 @@ import {
   toPackageId,
 } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { ProviderStore } from './cached-providers.ts'
+import type { ProviderStore } from './provider-store.ts'
 import {
   ArchiveRecord,
   getChecksumFileDigests,

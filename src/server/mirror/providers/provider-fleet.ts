@@ -1,7 +1,7 @@
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import type { CacheResult, RequestContext } from '../call.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
 import type { ArchiveDownloadProgress } from './archive-progress.ts'
 
 /**

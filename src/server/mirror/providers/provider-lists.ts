@@ -7,12 +7,12 @@ import type { ListedProviderVersion, ProviderVersionList } from '../../../terraf
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ReleaseId } from '../../cache/item-name.ts'
 import { providerVersionSchema } from '../../cache/stored-record.ts'
-import { addValidityDeadline, type CacheResult, type RequestContext } from '../call.ts'
 import { chooseOriginOrBucketError } from '../fleet-failure.ts'
 import type { FleetVersionSource } from '../fleet-versions.ts'
-import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../origin-lists.ts'
+import { addValidityDeadline, type CacheResult, type RequestContext } from '../request-context.ts'
 import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
-import type { ProviderStore } from './cached-providers.ts'
+import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../version-list-cache.ts'
+import type { ProviderStore } from './provider-store.ts'
 
 /** A provider's versions, as the provider registry protocol lists them. */
 export interface ProviderVersionListing {

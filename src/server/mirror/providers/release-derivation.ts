@@ -1,6 +1,6 @@
-import { parseDownloadMetadata } from '../../../terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../terraform/protocol/download-metadata.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import type { PublishedPlatform } from '../../../terraform/protocol/release-claim.ts'
+import type { PublishedPlatform } from '../../../terraform/protocol/unverified-release.ts'
 import { type AuthenticatedRelease, dropContradictingHashes } from '../../../terraform/verify/authenticate-release.ts'
 
 /**

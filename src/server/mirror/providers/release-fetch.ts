@@ -4,7 +4,7 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramByHost, type MirroredProgram } from '../../../terraform/protocol/programs.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { SigningKey, UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
+import type { SigningKey, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import {
   type AuthenticatedRelease,
   authenticateRelease,
@@ -15,17 +15,17 @@ import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/i
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { FreshnessLookup } from '../freshness.ts'
 import { notCachedError, type ProviderUpstreamLookup } from '../upstreams.ts'
-import type { ProviderStore } from './cached-providers.ts'
-import type { ProviderVersionLists } from './provider-lists.ts'
-import type { ProviderVersionRecords } from './provider-records.ts'
-import { deriveOtherPlatformMetadata } from './release-derivation.ts'
 import {
   fetchPlatformMetadata,
   fetchReleaseViaOnePlatform,
   isSamePlatform,
   type PlatformMetadataRequest,
-} from './release-documents.ts'
-import { matchesRecordedPackage } from './release-growth.ts'
+} from './platform-metadata-fetch.ts'
+import type { ProviderVersionLists } from './provider-lists.ts'
+import type { ProviderVersionRecords } from './provider-records.ts'
+import type { ProviderStore } from './provider-store.ts'
+import { deriveOtherPlatformMetadata } from './release-derivation.ts'
+import { matchesRecordedPackage } from './release-merge.ts'
 import { getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
 
 /** After this time, clients get the platforms whose metadata has arrived, and those that the checksums name. */

@@ -9,15 +9,8 @@ import { formatReleaseName } from '../../cache/item-name.ts'
 import type { FetchObserver } from '../../cache/observer.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { ProviderStore } from './cached-providers.ts'
-import {
-  getErrorsByPlatform,
-  listMissingPlatforms,
-  type ReleaseState,
-  toPartialReleaseState,
-  toStateAfterRejectedChange,
-} from './known-release.ts'
 import type { LockedProviderVersion } from './locked-version.ts'
+import type { ProviderStore } from './provider-store.ts'
 import {
   buildReleaseRecord,
   type ChangedReleaseFile,
@@ -27,8 +20,15 @@ import {
   type ReleaseWithVerificationFiles,
   releaseChangedError,
   type VerificationFiles,
-} from './release-growth.ts'
+} from './release-merge.ts'
 import type { ReleaseReplacer } from './release-replacement.ts'
+import {
+  getErrorsByPlatform,
+  listMissingPlatforms,
+  type ReleaseState,
+  toPartialReleaseState,
+  toStateAfterRejectedChange,
+} from './release-state.ts'
 
 /** A release that could not be written. Until it can be, responses use the verification files in memory. */
 export interface UnsavedRelease {

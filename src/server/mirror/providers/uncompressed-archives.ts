@@ -1,17 +1,17 @@
-import { ResourceBudget } from '../../../base/concurrency/budget.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { planUncompressedZip } from '../../../terraform/verify/uncompressed-zip.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import type { DerivedBlobCache } from '../../cache/space/derived-blobs.ts'
+import type { DerivedBlobCache } from '../../cache/space/derived-blob-cache.ts'
 import { type BlobReader, type BlobStore, isBlobIntact, type OpenBlob, readBlobChunks } from '../../store/blob-store.ts'
-import type { CacheResult, RequestContext } from '../call.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
 import type { CallerView } from '../view.ts'
-import type { PackageHashCache } from './package-hashes.ts'
-import type { ProviderService } from './providers.ts'
+import type { PackageHashCache } from './package-hash-cache.ts'
+import type { ProviderService } from './provider-service.ts'
 
 export interface UncompressedArchiveCacheParts {
   readonly providers: ProviderService

@@ -3,10 +3,10 @@ import { Revalidator } from '../../../base/concurrency/revalidator.ts'
 import { isNotFoundError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import type { CacheResult, RequestContext } from '../call.ts'
-import type { VersionListCacheParts } from '../origin-lists.ts'
-import { createRefreshRequest } from '../patience.ts'
+import { createRefreshRequest } from '../origin-wait.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
 import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
+import type { VersionListCacheParts } from '../version-list-cache.ts'
 import type { ProviderVersionLists } from './provider-lists.ts'
 
 export interface VersionDetailsCacheParts extends VersionListCacheParts {

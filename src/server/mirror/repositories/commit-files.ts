@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
@@ -10,7 +10,7 @@ import {
   isFullCommitId,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { CommitTree, GitRefLookupResult, GitSubmodule } from '../../upstream/repository-copies.ts'
+import type { CommitTree, GitRefLookupResult, GitSubmodule } from '../../upstream/git-repository-store.ts'
 import { MAX_CONFIG_FILE_BYTES, MAX_TOTAL_CONFIG_BYTES } from '../modules/configuration-files.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 

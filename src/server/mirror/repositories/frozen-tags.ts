@@ -3,9 +3,9 @@ import { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
 import { normalizeRepositoryPath, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
-import { findRecordKeyVariants } from '../../store/record-spellings.ts'
+import { findRecordKeyVariants } from '../../store/record-key-variants.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import type { ReleaseTagCommits } from '../../upstream/repository-copies.ts'
+import type { ReleaseTagCommits } from '../../upstream/git-repository-store.ts'
 
 const tagsRecordSchema = z.object({ format: z.literal(1), releases: z.record(z.string(), z.string()) })
 

@@ -1,7 +1,7 @@
-import type { UsageTracker } from '../../cache/inventory/usage.ts'
-import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
+import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
+import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
+import type { RepositoryCaseResolver } from './repository-case-resolver.ts'
 import type { RepositoryUpdater, RepositoryUpdaterParts } from './repository-updates.ts'
-import type { RepositoryCaseResolver } from './spellings.ts'
 
 export interface RepositoryParts extends Omit<RepositoryUpdaterParts, 'observer'> {
   readonly updates: RepositoryUpdater

@@ -5,7 +5,7 @@ import type {
   IncomingGitBundle,
   RepositoryUpdateOptions,
   RepositoryUpdateResult,
-} from '../../upstream/repository-copies.ts'
+} from '../../upstream/git-repository-store.ts'
 import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
 import type { FrozenTagStore } from './frozen-tags.ts'
 import type { RepositoryRenameStore } from './renames.ts'

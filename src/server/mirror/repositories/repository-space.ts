@@ -1,9 +1,9 @@
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { UsageTracker } from '../../cache/inventory/usage.ts'
+import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
 import type { DiskSpaceObserver } from '../../cache/observer.ts'
-import type { PinSetStore } from '../../cache/pins/pinned-sets.ts'
-import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/repository-copies.ts'
+import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
+import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/git-repository-store.ts'
 
 export interface RepositorySpaceTrackerParts {
   readonly copies: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>

@@ -3,7 +3,7 @@ import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol
 import { EXPLAIN_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { addValidityCondition, type CacheResult, type RequestContext } from '../call.ts'
+import { addValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
 import type { UpstreamAvailability } from '../upstreams.ts'
 
 /** The version lists of one kind. */

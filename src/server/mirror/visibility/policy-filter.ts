@@ -28,19 +28,19 @@ import {
   type PolicyViolation,
   type VersionProvenance,
 } from '../../policy/policy.ts'
-import type { CacheResult, RequestContext } from '../call.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
 import type { UpstreamAvailability } from '../upstreams.ts'
 import type { FilterableVersionList, VisibilityFilter } from '../view.ts'
+import { checkLikelyChosenVersions } from './likely-versions.ts'
 import {
   addressOrVersionNotFoundError,
   formatAddressAndVersion,
   formatTooNewNotice,
   HiddenByPolicy,
   hiddenOrMissingError,
-} from './absence.ts'
-import { checkLikelyChosenVersions } from './likely-choices.ts'
-import type { PolicyViolationReporter } from './objection-report.ts'
-import type { RequiredVersionFacts, VersionProvenanceLookup } from './version-research.ts'
+} from './not-found-errors.ts'
+import type { RequiredVersionFacts, VersionProvenanceLookup } from './version-provenance.ts'
+import type { PolicyViolationReporter } from './violation-reporter.ts'
 
 export interface PolicyFilterParts {
   readonly provenance: VersionProvenanceLookup

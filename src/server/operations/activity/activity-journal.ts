@@ -1,6 +1,5 @@
 import type { Log } from '../../../base/log.ts'
 import type { InstanceStateStore } from '../../store/state-store.ts'
-import type { ActivityStore } from './activity.ts'
 import { ActivityLog } from './activity-log.ts'
 import {
   type ActivityRecord,
@@ -8,6 +7,7 @@ import {
   storedActivitySchema,
   upgradeStoredActivity,
 } from './activity-record.ts'
+import type { ActivityStore } from './activity-recorder.ts'
 
 const JOURNAL = 'activity'
 /** The journal is compacted to one line after `MAX_LINES` lines or `MAX_APPENDED` appended entries. */

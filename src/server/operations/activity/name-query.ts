@@ -1,4 +1,4 @@
-import { percentDecode } from '../../../base/net/basic-login.ts'
+import { percentDecode } from '../../../base/net/basic-auth.ts'
 
 /** What someone typed to name an item. */
 export interface ItemNameQuery {

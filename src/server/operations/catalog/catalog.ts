@@ -8,12 +8,12 @@ import {
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { ItemUsage } from '../../cache/inventory/usage.ts'
+import type { ItemUsage } from '../../cache/inventory/usage-tracker.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { isViolationEnforced } from '../../policy/policy.ts'
 import { type ListInHouseItems, mergeInHouseItems } from '../published.ts'
 import type { FleetBucketContents } from '../transfer/export.ts'
-import { CatalogDetailsReader, type CatalogDetailsReaderParts } from './address-details.ts'
+import { CatalogDetailsReader, type CatalogDetailsReaderParts } from './catalog-details.ts'
 import {
   buildCatalogEntry,
   type CatalogEntry,
@@ -23,8 +23,8 @@ import {
   groupItemsByAddress,
   isCatalogItemCached,
   matchesSearchWords,
-} from './cached-address.ts'
-import { HiddenVersionCache } from './verdicts.ts'
+} from './catalog-entry.ts'
+import { HiddenVersionCache } from './hidden-version-cache.ts'
 
 export const CATALOG_PAGE_SIZE = 50
 /** After this time, a page says that the cache is still being counted. */

@@ -7,7 +7,6 @@ import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
 import { getParentPath, joinSourcePath } from '../../../terraform/hcl/source-tree.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { ModuleStore } from '../../mirror/modules/cached-modules.ts'
 import {
   MAX_CONFIG_FILE_BYTES,
   MAX_CONFIG_FILE_COUNT,
@@ -18,6 +17,7 @@ import {
 import type { ModuleDependencySummary } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleArchiveState } from '../../mirror/modules/module-record.ts'
+import type { ModuleStore } from '../../mirror/modules/module-store.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
 

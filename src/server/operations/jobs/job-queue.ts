@@ -1,9 +1,9 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import type { ClientFetchTracker } from '../../mirror/client-work.ts'
+import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
 import type { JobKindName, ReadonlyJob } from './job.ts'
+import type { JobHandler } from './job-handler.ts'
 import { type JobJournalStore, readJobJournal, writeFinalJobState } from './job-journal.ts'
-import type { JobHandler } from './job-kind.ts'
 import { JobRun } from './job-run.ts'
 import type { LiveJob } from './live-job.ts'
 

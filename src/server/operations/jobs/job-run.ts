@@ -1,11 +1,11 @@
-import { forEachConcurrently } from '../../../base/concurrency/each.ts'
-import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
+import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
 import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
-import type { ClientFetchTracker } from '../../mirror/client-work.ts'
+import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { JobItemResult, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
+import type { JobContext } from './job-handler.ts'
 import type { JobJournalEntry } from './job-journal.ts'
-import type { JobContext } from './job-kind.ts'
 import type { LiveJob } from './live-job.ts'
 
 /** Items of one job that are worked on in parallel. */

@@ -1,8 +1,8 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { CachedVersionListState, OriginVersionList } from '../../mirror/origin-lists.ts'
-import { describeTimeAgo, errorToFinding } from './fact.ts'
+import type { CachedVersionListState, OriginVersionList } from '../../mirror/version-list-cache.ts'
+import { describeTimeAgo, errorToFinding } from './explain-findings.ts'
 
 /** Whether an origin lists a version, as far as that is known. */
 type Listing = 'listed' | 'notListed' | 'unknown'

@@ -14,9 +14,9 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
+import { formatNewestVersions } from './explain-findings.ts'
 import { explainVersionList, type VersionListExplanation } from './explain-list.ts'
 import { summarizeAddressFindings, summarizeVersionFindings } from './explanation-summary.ts'
-import { formatNewestVersions } from './fact.ts'
 
 /**
  * A sealed origin's version list is never used. The text names only this origin, because in-house origins are not

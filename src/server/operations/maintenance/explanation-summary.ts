@@ -1,7 +1,7 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
+import { describeFileRepair } from './explain-findings.ts'
 import type { VersionListExplanation } from './explain-list.ts'
-import { describeFileRepair } from './fact.ts'
 
 /** What the summary of one version is made from. */
 export interface VersionExplanation {

@@ -8,9 +8,9 @@ import {
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
-import { createInternalContext } from '../../mirror/call.ts'
-import { getVersionsFromCachedList } from '../../mirror/origin-lists.ts'
+import { createInternalContext } from '../../mirror/request-context.ts'
 import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { getVersionsFromCachedList } from '../../mirror/version-list-cache.ts'
 import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
 

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
-import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isNotFoundError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import {
@@ -11,11 +11,11 @@ import {
 } from '../../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { UsageTracker } from '../../cache/inventory/usage.ts'
-import type { CacheOutcome } from '../../mirror/call.ts'
-import type { ClientFetchTracker } from '../../mirror/client-work.ts'
-import type { PrefetchQuota } from './prefetch-share.ts'
-import type { PrefetchTracker } from './prefetched-items.ts'
+import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
+import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
+import type { CacheOutcome } from '../../mirror/request-context.ts'
+import type { PrefetchQuota } from './prefetch-quota.ts'
+import type { PrefetchTracker } from './prefetch-tracker.ts'
 import {
   buildPrefetchWatchList,
   findLikelyUpgrades,

@@ -3,7 +3,7 @@ import { parseRepositoryName } from '../../../terraform/protocol/repository-addr
 import { storedSha256Schema } from '../../cache/stored-record.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
-import type { TemporaryGitBundle } from '../../upstream/repository-copies.ts'
+import type { TemporaryGitBundle } from '../../upstream/git-repository-store.ts'
 import {
   type ImportRecordReader,
   type ItemToExport,

@@ -3,8 +3,13 @@ import { pluralize } from '../../../base/plural.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
-import type { MovedTag } from '../../upstream/repository-copies.ts'
-import { createFindingTopic, createNotCachedFinding, describeTimeAgo, errorToFinding } from '../maintenance/fact.ts'
+import type { MovedTag } from '../../upstream/git-repository-store.ts'
+import {
+  createFindingTopic,
+  createNotCachedFinding,
+  describeTimeAgo,
+  errorToFinding,
+} from '../maintenance/explain-findings.ts'
 
 const LOOK_UP_MS = 30_000
 const NOT_AT_REPLICA: ExplainFinding = {

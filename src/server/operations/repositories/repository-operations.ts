@@ -12,8 +12,8 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
 import type { JobOutcome } from '../jobs/job.ts'
 import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
+import { listRepositories, repositoryNotFoundError } from './repository-listing.ts'
 import { refreshRepository } from './repository-refresh.ts'
-import { listRepositories, repositoryNotFoundError } from './repository-stock.ts'
 import { exportRepository, findExportedRefs, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 

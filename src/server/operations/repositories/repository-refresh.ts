@@ -2,7 +2,7 @@ import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.t
 import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import { repositoryNotFoundError } from './repository-stock.ts'
+import { repositoryNotFoundError } from './repository-listing.ts'
 
 /**
  * Queries a repository's origin again. With `accept`, a release tag that has moved at the origin moves here too.

@@ -2,7 +2,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
-import type { IncomingGitBundle, PinnedRefsForExport, TemporaryGitBundle } from '../../upstream/repository-copies.ts'
+import type { IncomingGitBundle, PinnedRefsForExport, TemporaryGitBundle } from '../../upstream/git-repository-store.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 import { verifyRepository } from './repository-verification.ts'
 

@@ -1,11 +1,11 @@
-import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { ScrubObserver } from '../../cache/observer.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
-import type { RepositoryIntegrityCheckOptions } from '../../upstream/repository-copies.ts'
+import type { RepositoryIntegrityCheckOptions } from '../../upstream/git-repository-store.ts'
 import type { JobItemResult } from '../jobs/job.ts'
-import { describeFileRepair } from '../maintenance/fact.ts'
+import { describeFileRepair } from '../maintenance/explain-findings.ts'
 
 const DAMAGED = 'its files were damaged'
 

@@ -1,5 +1,5 @@
 import { parseOrUndefined } from '../../../base/errors.ts'
-import { getOrCompute } from '../../../base/once.ts'
+import { getOrCompute } from '../../../base/get-or-compute.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
@@ -11,7 +11,7 @@ import {
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { CallerView } from '../../mirror/view.ts'
-import { parseRequestedVersion } from '../warm/wanted-version.ts'
+import { parseRequestedVersion } from '../warm/requested-version.ts'
 
 /** The versions that a sealed mirror would offer if it had certain items. Addresses are in full. */
 export class AvailableVersionIndex {

@@ -3,7 +3,7 @@ import { type ErrorFields, MirrorError } from '../../../base/errors.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { type ExportEntry, invalidExportError } from '../../store/directory-entry.ts'
+import { type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { RecordKey } from '../../store/record-store.ts'
 import type { JobItemResult, JobOutcome } from '../jobs/job.ts'
 

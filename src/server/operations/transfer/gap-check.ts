@@ -5,14 +5,14 @@ import type { ModuleAddress } from '../../../terraform/protocol/module-address.t
 import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
-import { parseRequestedVersion } from '../warm/wanted-version.ts'
+import { parseRequestedVersion } from '../warm/requested-version.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
 import {
   CachedRequirementsReader,
   type CachedRequirementsReaderParts,
   type VersionsBeforeImport,
-} from './cached-needs.ts'
-import { compareModuleRequirements, findInstallablePlatforms, type TransferFinding } from './compare-needs.ts'
+} from './cached-requirements.ts'
+import { compareModuleRequirements, findInstallablePlatforms, type TransferFinding } from './compare-requirements.ts'
 
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000

@@ -1,4 +1,4 @@
-import { withEventLoopYields } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
 import {
   compareVersionPrecedence,
@@ -7,7 +7,7 @@ import {
 } from '../../../terraform/protocol/versions/version.ts'
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
-import type { TransferFinding } from './compare-needs.ts'
+import type { TransferFinding } from './compare-requirements.ts'
 import { abbreviateCommit, type TransferGapChecker } from './gap-check.ts'
 
 /** What clients get for one address. The maps have each ref with its commit, or each version. */

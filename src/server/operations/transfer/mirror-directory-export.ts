@@ -1,12 +1,12 @@
 import type { TarInputFile } from '../../../base/files/tar.ts'
-import { formatMirrorDirectoryPath, formatProviderZipName } from '../../../terraform/protocol/mirror-folder.ts'
+import { formatMirrorDirectoryPath, formatProviderZipName } from '../../../terraform/protocol/mirror-directory.ts'
 import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../terraform/protocol/network-mirror.ts'
 import { type PackageHash, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import type { Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatPackageName, toPackageId } from '../../cache/item-name.ts'
-import type { PackageHashCache } from '../../mirror/providers/package-hashes.ts'
+import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
 import type { ExportedItem } from './exported-item.ts'
 
 const MODE = 0o644

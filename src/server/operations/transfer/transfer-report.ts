@@ -1,8 +1,8 @@
 import type { TransferGap } from '../../../admin-api/transfer.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { WantedListTracker } from '../wanted/wanted.ts'
-import type { CachedRequirementsReaderParts } from './cached-needs.ts'
-import type { TransferFinding } from './compare-needs.ts'
+import type { CachedRequirementsReaderParts } from './cached-requirements.ts'
+import type { TransferFinding } from './compare-requirements.ts'
 
 /** What a transfer changes for clients. */
 export interface TransferReport {

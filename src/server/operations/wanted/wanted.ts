@@ -1,6 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import type { WantedItem } from '../../../admin-api/wanted.ts'
-import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { parseOrUndefined } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { ITEM_ADDRESS_SYNTAX, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
@@ -13,14 +13,14 @@ import {
 import { asWarmListSubdirectory, DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getAddressFromItemName } from '../activity/name-query.ts'
-import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../warm/wanted-version.ts'
+import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../warm/requested-version.ts'
 import {
   formatWantedListLine,
   getWantedEntryKey,
   MAX_WANTED_LIST_ENTRIES,
   mergeWantedEntries,
   type WantedListEntry,
-} from './want.ts'
+} from './wanted-entry.ts'
 
 const SAVE_AFTER_MS = 10_000
 /** `warm` rejects a whole list if one source or version is longer than 512 characters. */

@@ -1,12 +1,12 @@
 import { isMirrorError } from '../../../base/errors.ts'
-import type { RemoteModuleCall } from '../../../terraform/hcl/needs.ts'
+import type { RemoteModuleCall } from '../../../terraform/hcl/requirement-scan.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseModuleSource, parseRegistrySource } from '../../../terraform/protocol/module-source.ts'
 import { parseRepositoryModuleCall } from '../../../terraform/protocol/repository-address.ts'
 import { redactModuleSource } from '../../mirror/modules/module-calls.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
-import type { ModuleToWarm, RepositoryToWarm } from './wanted-items.ts'
-import { LATEST_STABLE_VERSION, parseRequestedVersion } from './wanted-version.ts'
+import type { ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
+import { LATEST_STABLE_VERSION, parseRequestedVersion } from './requested-version.ts'
 
 /**
  * Returns the module or repository that a call names, or why this mirror cannot serve it. `registry` is the default

@@ -1,14 +1,14 @@
 import { posix } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { getTerraformFileKind, selectFilesForClient } from '../../../terraform/hcl/file-names.ts'
-import { addLockedProviders } from '../../../terraform/hcl/module-needs.ts'
-import { type RequirementScan, startRequirementScan } from '../../../terraform/hcl/needs.ts'
-import { findIncludeOnlyDirectories, scanRootRequirements } from '../../../terraform/hcl/root-needs.ts'
+import { addLockedProviders } from '../../../terraform/hcl/module-requirements.ts'
+import { type RequirementScan, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
+import { findIncludeOnlyDirectories, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
 import { createInMemoryFiles, getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { LocatedLockEntry, ModuleCallTree } from './wanted-items.ts'
+import type { LocatedLockEntry, ModuleCallTree } from './parsed-warm-request.ts'
 import { getRequestedClients, type WarmJobRequest } from './warm-request.ts'
 
 /** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */

@@ -1,9 +1,9 @@
 import type { MirrorError } from '../../../base/errors.ts'
-import type { RequirementLocation, ScanProblem, ScanProblemKind } from '../../../terraform/hcl/needs.ts'
+import type { RequirementLocation, ScanProblem, ScanProblemKind } from '../../../terraform/hcl/requirement-scan.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import type { JobItemResult, ReadonlyUncoveredDependency, ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import type { ParsedWarmRequest, WarmCoverageGap } from './wanted-items.ts'
+import type { ParsedWarmRequest, WarmCoverageGap } from './parsed-warm-request.ts'
 
 /** The source location of items that the request names directly. */
 export const NO_SOURCE_LOCATION: RequirementLocation = { file: '', line: 0, optional: false }

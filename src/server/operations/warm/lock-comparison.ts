@@ -1,10 +1,10 @@
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import type { PublishedReleaseFile } from '../../mirror/providers/providers.ts'
+import type { PublishedReleaseFile } from '../../mirror/providers/provider-service.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import type { LocatedLockEntry } from './wanted-items.ts'
-import type { PackageToWarm, WarmStrategy } from './warm-work.ts'
+import type { LocatedLockEntry } from './parsed-warm-request.ts'
+import type { PackageToWarm, WarmStrategy } from './warm-strategy.ts'
 
 /** How many hashes a message shows. A lock file may have dozens for one provider. */
 const MAX_SHOWN = 3

@@ -1,16 +1,16 @@
 import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import { yieldToEventLoop } from '../../../base/concurrency/pause.ts'
+import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { isNotFoundError } from '../../../base/errors.ts'
-import { getOrCompute } from '../../../base/once.ts'
+import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
-import { CIRCULAR_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-needs.ts'
+import { CIRCULAR_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
 import {
   InitRequirements,
   type RemoteModuleCall,
   type RequirementLocation,
   type RequirementScan,
-} from '../../../terraform/hcl/needs.ts'
+} from '../../../terraform/hcl/requirement-scan.ts'
 import { joinSourcePath, type SourceDirectory } from '../../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { findMirroredRepository } from '../../../terraform/protocol/git-rules.ts'
@@ -26,10 +26,10 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 import { resolveModuleCallTarget } from './call-target.ts'
 import { NO_SOURCE_LOCATION } from './coverage.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
+import type { ModuleCallTree, ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
 import { CallTreeProviders } from './tree-providers.ts'
-import type { WarmVersionResolver } from './version-choice.ts'
-import type { ModuleCallTree, ModuleToWarm, RepositoryToWarm } from './wanted-items.ts'
-import { runOrRecordFailure, type WarmStrategy } from './warm-work.ts'
+import type { WarmVersionResolver } from './version-resolver.ts'
+import { runOrRecordFailure, type WarmStrategy } from './warm-strategy.ts'
 import { explainUnusableRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */

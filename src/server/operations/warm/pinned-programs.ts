@@ -1,8 +1,8 @@
 import { tryOrUndefined } from '../../../base/errors.ts'
 import { parseProgramConstraint } from '../../../terraform/protocol/programs.ts'
 import { describeInvalidVersionPin, parseVersionFile } from '../../../terraform/protocol/version-files.ts'
-import type { ParsedWarmRequest, ProviderToWarm } from './wanted-items.ts'
-import { intersectRequestedVersions } from './wanted-version.ts'
+import type { ParsedWarmRequest, ProviderToWarm } from './parsed-warm-request.ts'
+import { intersectRequestedVersions } from './requested-version.ts'
 
 /** Adds the programs that version files pin. They are best effort, because the configuration works without them. */
 export function addProgramsFromVersionFiles(

@@ -1,6 +1,6 @@
-import { ResourceBudget } from '../../../base/concurrency/budget.ts'
+import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { collectGarbage } from '../../../base/runtime/collect-garbage.ts'
-import { retainedSyntaxListener } from '../../../terraform/hcl/kept-syntax.ts'
+import { retainedSyntaxListener } from '../../../terraform/hcl/retained-syntax.ts'
 import type { WarmJobRequest } from './warm-request.ts'
 
 /** About 110 MB. */

@@ -1,12 +1,12 @@
-import type { InitRequirements, RequirementLocation } from '../../../terraform/hcl/needs.ts'
+import type { InitRequirements, RequirementLocation } from '../../../terraform/hcl/requirement-scan.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { deriveOpenTofuLockEntries } from './carried-locks.ts'
 import { pickLocationToReport } from './coverage.ts'
-import type { LocatedLockEntry } from './wanted-items.ts'
-import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from './wanted-version.ts'
+import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
+import type { LocatedLockEntry } from './parsed-warm-request.ts'
+import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from './requested-version.ts'
 
 /** The constraints of all modules of a tree for one provider. */
 export interface RequiredProvider {

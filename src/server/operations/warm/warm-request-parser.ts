@@ -1,8 +1,8 @@
-import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency/pause.ts'
+import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import { LOCK_FILE_NAME, readLockFile } from '../../../terraform/hcl/lock-file.ts'
-import { startRequirementScan } from '../../../terraform/hcl/needs.ts'
+import { startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { skipsLfsFiles } from '../../../terraform/protocol/git-lfs.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
@@ -13,8 +13,8 @@ import { formatProviderAddress } from '../../../terraform/protocol/provider-addr
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import { parseRepositoryToWarm } from './call-target.ts'
-import { deriveOpenTofuLockEntries } from './carried-locks.ts'
 import { readWarmConfigurations } from './configuration-tree.ts'
+import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
 import type {
   LocatedLockEntry,
   ModuleCallTree,
@@ -23,8 +23,8 @@ import type {
   PlatformSelection,
   ProviderToWarm,
   RepositoryToWarm,
-} from './wanted-items.ts'
-import { parseRequestedVersion } from './wanted-version.ts'
+} from './parsed-warm-request.ts'
+import { parseRequestedVersion } from './requested-version.ts'
 import { getRequestedClients, type WarmJobRequest } from './warm-request.ts'
 
 /** Used when the request names no platform. */

@@ -2,11 +2,11 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { type BlobStore, type IncomingBlob, readBlobChunks } from '../blob-store.ts'
-import type { BucketDeletionCoordinator } from './announced-deletions.ts'
 import type { Bucket, BucketObjectBody, BucketObjectStat, BucketObserver, BucketUploadSource } from './bucket.ts'
-import type { BucketRetryPolicy } from './bucket-waits.ts'
-import { StreamingBlobUpload, UPLOAD_PART_BYTES } from './early-upload.ts'
+import type { BucketRetryPolicy } from './bucket-retry-policy.ts'
+import type { BucketDeletionCoordinator } from './deletion-coordinator.ts'
 import { streamBucketObject } from './read-object.ts'
+import { StreamingBlobUpload, UPLOAD_PART_BYTES } from './streaming-blob-upload.ts'
 
 /** A blob without a record may be deleted from this age on. Modules and bundles are uploaded before their records. */
 export const MIN_ORPHAN_BLOB_AGE_MS = 10 * 60_000

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
-import { KeyedMutex } from '../../../base/concurrency/serial-by-key.ts'
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { RecordStore } from '../record-store.ts'
 import { isBucketFailure } from './bucket.ts'
 import { type SignedRecordStore, skipInvalidRecord } from './signed-records.ts'

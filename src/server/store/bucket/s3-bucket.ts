@@ -15,7 +15,7 @@ import {
   type S3Client,
   UploadPartCommand,
 } from '@aws-sdk/client-s3'
-import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type {
   Bucket,

@@ -6,7 +6,7 @@ import { parseRecordFilePath, recordDirectoryPath, recordFilePath } from '../dis
 import type { RecordKey } from '../record-store.ts'
 import type { Bucket, BucketObserver } from './bucket.ts'
 import type { FleetKeyring } from './fleet-keys.ts'
-import type { RecordGenerationTracker } from './known-generations.ts'
+import type { RecordGenerationTracker } from './record-generation-tracker.ts'
 
 /** How often an update starts again because another replica wrote first. */
 const MAX_CONFLICTS = 20

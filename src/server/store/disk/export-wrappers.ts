@@ -2,7 +2,7 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { ByteReader } from '../../../base/files/byte-reader.ts'
 import { decompress, isCompressed } from '../../../base/files/decompress.ts'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../../base/files/expansion-limit.ts'
-import { invalidExportError, unsupportedImportFileError } from '../directory-entry.ts'
+import { invalidExportError, unsupportedImportFileError } from '../export-entry.ts'
 
 const undo = (what: string, command: string): string => `${what}. Run "${command}", and import the result`
 /** The size of a tar header. */

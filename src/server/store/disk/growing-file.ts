@@ -2,7 +2,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { toStorageError } from '../../../base/files/storage-error.ts'
 import type { BlobReader } from '../blob-store.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
-import type { RefCountedFileHandle } from './shared-handle.ts'
+import type { RefCountedFileHandle } from './ref-counted-file-handle.ts'
 import { TempFile } from './temp-file.ts'
 
 /**

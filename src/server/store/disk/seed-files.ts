@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../../../base/errors.ts'
 import { describeErrno, getErrnoCode } from '../../../base/files/storage-error.ts'
-import { unpackExportArchive } from './directory-archive.ts'
+import { unpackExportArchive } from './export-archive.ts'
 
 /** A file with such a name must be importable. Unsupported compression is included, so that it is reported. */
 const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i

@@ -1,6 +1,6 @@
 import { chmod, readdir, rm, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { DirectoryLock } from '../../../base/files/folder-lock.ts'
+import { DirectoryLock } from '../../../base/files/directory-lock.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { replaceFile } from '../../../base/files/replace-file.ts'
 import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
 import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
-import { RefCountedFileHandle } from './shared-handle.ts'
+import { RefCountedFileHandle } from './ref-counted-file-handle.ts'
 
 /**
  * An unfinished file in `tmp/`, until `publish` renames it. Disposing of an unpublished file deletes it. After a crash,

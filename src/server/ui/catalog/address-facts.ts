@@ -2,18 +2,18 @@ import { html } from 'hono/html'
 import type { ItemAuthentication } from '../../../admin-api/common.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { CatalogVersion } from '../../operations/catalog/address-details.ts'
+import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts'
 import {
   type CatalogEntry,
   type CatalogKind,
   getCatalogItemVersion,
   isCatalogItemCached,
-} from '../../operations/catalog/cached-address.ts'
+} from '../../operations/catalog/catalog-entry.ts'
 import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from '../code-block.ts'
 import { type HtmlContent, paginateRows, renderBreakableName, renderPager, updateQueryString } from '../elements.ts'
 import { formatCountWithNoun, formatDate, formatRelativeTime, formatTimeOfDay } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
-import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './catalog-visit.ts'
+import { formatSizeForPage } from '../status-line.ts'
+import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './catalog-page-context.ts'
 
 /** The top of the page of an address: its name and facts beside the snippet to paste. */
 export function renderAddressHeader(

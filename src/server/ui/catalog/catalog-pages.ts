@@ -3,17 +3,17 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress, parseRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { HtmlPage } from '../../http/routes/page-routes.ts'
-import type { CatalogKind } from '../../operations/catalog/cached-address.ts'
+import type { CatalogKind } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
-import { renderPublicPage } from '../public-frame.ts'
+import { renderPublicPage } from '../public-layout.ts'
 import {
   buildCatalogUrl,
   CATALOG_KINDS,
   CATALOG_SECTIONS,
   type CatalogPageContext,
   getSealedMirrorAdvice,
-} from './catalog-visit.ts'
+} from './catalog-page-context.ts'
 import { CACHE_LOADING_NOTICE, renderCatalogListPage } from './list-page.ts'
 import { renderModulePage } from './module-page.ts'
 import { renderProviderPage } from './provider-page.ts'

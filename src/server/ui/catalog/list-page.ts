@@ -1,12 +1,12 @@
 import { html } from 'hono/html'
 import type { ItemAuthentication } from '../../../admin-api/common.ts'
+import type { CatalogPage, CatalogQuery } from '../../operations/catalog/catalog.ts'
 import {
   type CatalogEntry,
   type CatalogKind,
   getCatalogItemPlatform,
   getCatalogItemVersion,
-} from '../../operations/catalog/cached-address.ts'
-import type { CatalogPage, CatalogQuery } from '../../operations/catalog/catalog.ts'
+} from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   type HtmlTableColumn,
@@ -17,9 +17,14 @@ import {
   renderPager,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { describeSealedMirrorScope, formatSizeForPage } from '../state-line.ts'
+import { describeSealedMirrorScope, formatSizeForPage } from '../status-line.ts'
 import { getNewestCatalogVersion, renderSigner } from './address-facts.ts'
-import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext, getSealedMirrorAdvice } from './catalog-visit.ts'
+import {
+  buildCatalogUrl,
+  CATALOG_SECTIONS,
+  type CatalogPageContext,
+  getSealedMirrorAdvice,
+} from './catalog-page-context.ts'
 
 const MAX_SHOWN_PLATFORMS = 6
 

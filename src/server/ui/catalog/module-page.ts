@@ -1,8 +1,8 @@
 import { html } from 'hono/html'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
-import type { CachedModuleDependencies } from '../../../admin-api/stock.ts'
+import type { CachedModuleDependencies } from '../../../admin-api/inventory.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { CatalogEntry } from '../../operations/catalog/cached-address.ts'
+import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
 import type { ModuleDocs } from '../../operations/catalog/module-docs.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
@@ -12,7 +12,7 @@ import {
   renderSection,
   renderStatusBadge,
 } from '../elements.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
 import {
   formatFirstCachedDate,
   formatWaitingPeriodNotice,
@@ -24,7 +24,7 @@ import {
   selectVersionFromUrl,
   toTerraformIdentifier,
 } from './address-facts.ts'
-import { buildCatalogUrl, type CatalogPageContext } from './catalog-visit.ts'
+import { buildCatalogUrl, type CatalogPageContext } from './catalog-page-context.ts'
 import { renderReadme } from './readme.ts'
 
 const MAX_DEPENDENCIES = 50

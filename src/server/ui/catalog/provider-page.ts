@@ -1,15 +1,15 @@
 import { html } from 'hono/html'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
-import type { CatalogVersion } from '../../operations/catalog/address-details.ts'
+import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts'
 import {
   type CatalogEntry,
   getCatalogItemPlatform,
   isCatalogItemCached,
-} from '../../operations/catalog/cached-address.ts'
+} from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
 import { formatDate } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
 import {
   formatFirstCachedDate,
   formatWaitingPeriodNotice,
@@ -21,7 +21,7 @@ import {
   selectVersionFromUrl,
   toTerraformIdentifier,
 } from './address-facts.ts'
-import type { CatalogPageContext } from './catalog-visit.ts'
+import type { CatalogPageContext } from './catalog-page-context.ts'
 
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 

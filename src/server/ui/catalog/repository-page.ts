@@ -1,11 +1,11 @@
 import { html } from 'hono/html'
-import { type CatalogEntry, isCatalogItemCached } from '../../operations/catalog/cached-address.ts'
+import { type CatalogEntry, isCatalogItemCached } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager, renderSection, updateQueryString } from '../elements.ts'
 import { formatCountWithNoun, formatDate } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
 import { renderAddressHeader, toTerraformIdentifier } from './address-facts.ts'
-import type { CatalogPageContext } from './catalog-visit.ts'
+import type { CatalogPageContext } from './catalog-page-context.ts'
 
 /** A git repository: its snippet, and its release tags. */
 export async function renderRepositoryPage(visit: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {

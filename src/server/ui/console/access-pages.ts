@@ -14,7 +14,7 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatCountWithNoun, formatDate, formatDuration, formatTimeOfDay } from '../format.ts'
-import type { ConsolePage, ConsolePageContext } from './console-visit.ts'
+import type { ConsolePage, ConsolePageContext } from './console-page.ts'
 
 const PAGES = { Policies: 'policies', Identities: 'identities', Tokens: 'tokens' }
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1_000 }

@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import type { AuditedChange } from '../../admin/admin-env.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
-import { type ConsolePage, type ConsolePageContext, renderPostForm } from './console-visit.ts'
+import { type ConsolePage, type ConsolePageContext, renderPostForm } from './console-page.ts'
 
 /** Something that an operator with write access does. */
 export interface ConsoleAction {

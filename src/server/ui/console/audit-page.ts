@@ -20,7 +20,7 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDate, formatTimeOfDay } from '../format.ts'
-import { type ConsolePage, type ConsolePageContext, renderOrErrorNotice } from './console-visit.ts'
+import { type ConsolePage, type ConsolePageContext, renderOrErrorNotice } from './console-page.ts'
 
 const Filters = AuditQuery.omit({ cursor: true, limit: true })
 const RESULTS = {

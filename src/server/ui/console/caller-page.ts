@@ -11,7 +11,7 @@ import {
   type ConsolePageContext,
   renderCallerLink,
   renderItemLink,
-} from './console-visit.ts'
+} from './console-page.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
 import { CALLERS_NOT_RECORDED_NOTICE } from './usage-page.ts'
 

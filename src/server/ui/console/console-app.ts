@@ -3,7 +3,7 @@ import { type Context, Hono } from 'hono'
 import { html } from 'hono/html'
 import { MirrorError } from '../../../base/errors.ts'
 import type { AdminHonoEnv } from '../../admin/admin-env.ts'
-import { createAuditMiddleware } from '../../admin/audited.ts'
+import { createAuditMiddleware } from '../../admin/audit-middleware.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
 import { describeRoleSetting, setRequestOperator } from '../../admin/operators.ts'
 import { limitRequestBodies } from '../../admin/request-limits.ts'
@@ -18,14 +18,14 @@ import { renderIdentitiesPage, renderPoliciesPage, renderTokensPage } from './ac
 import type { ConsoleAction } from './action.ts'
 import { renderAuditPage } from './audit-page.ts'
 import { renderCallerPage } from './caller-page.ts'
-import { ConsoleSignIn, type ConsoleSignInParts } from './console-sign-in.ts'
 import {
   type ConsolePage,
   type ConsolePageContext,
   hasWriteRole,
   renderConsolePage,
   renderConsoleSignIn,
-} from './console-visit.ts'
+} from './console-page.ts'
+import { ConsoleSignIn, type ConsoleSignInParts } from './console-sign-in.ts'
 import { CONSOLE_ITEM_ACTIONS } from './item-actions.ts'
 import { renderItemPage } from './item-page.ts'
 import { renderItemListPage } from './items-page.ts'

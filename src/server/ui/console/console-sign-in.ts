@@ -5,9 +5,9 @@ import type { Context } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
 import { getTokenHolderName } from '../../../base/token-holder.ts'
-import type { BrowserLogin } from '../../access/gate.ts'
+import type { BrowserLogin } from '../../access/access-gate.ts'
 import type { AuditLog } from '../../admin/audit-log.ts'
-import { getAuditClientAddress } from '../../admin/audited.ts'
+import { getAuditClientAddress } from '../../admin/audit-middleware.ts'
 import {
   type AdminOperator,
   identityToOperator,
@@ -26,7 +26,7 @@ import {
   setHttpOnlyCookie,
 } from '../../http/requests/single-sign-on.ts'
 import type { AdminApiObserver } from '../../metrics/admin-metrics.ts'
-import type { ConsoleSession } from './console-visit.ts'
+import type { ConsoleSession } from './console-page.ts'
 
 const COOKIE = 'terramirror-console'
 

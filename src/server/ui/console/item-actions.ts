@@ -5,7 +5,7 @@ import { parseFullItemAddress } from '../../../terraform/protocol/item-address.t
 import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
 import {
   type ConfirmationPageOptions,
   type ConsoleAction,
@@ -13,8 +13,8 @@ import {
   renderCheckbox,
   renderConfirmationPage,
 } from './action.ts'
-import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, stripDefaultOrigin } from './console-visit.ts'
-import { type ConsoleItem, readConsoleItemFromForm } from './subject.ts'
+import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
+import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 
 const MAX_PIN_SETS = 500
 

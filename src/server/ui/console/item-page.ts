@@ -9,7 +9,7 @@ import {
   type CatalogItem,
   getCatalogItemPlatform,
   getCatalogItemVersion,
-} from '../../operations/catalog/cached-address.ts'
+} from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   type HtmlContent,
@@ -21,7 +21,8 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
+import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
 import {
   buildConsoleUrl,
   type ConsolePage,
@@ -30,12 +31,11 @@ import {
   readActivityHistory,
   renderOrErrorNotice,
   stripDefaultOrigin,
-} from './console-visit.ts'
+} from './console-page.ts'
 import { getHighestSeverity, isVerificationFailure, renderExplanationSteps } from './explanation-steps.ts'
 import { renderLogMessage } from './message.ts'
-import { renderPolicyEditSection } from './policy-lines.ts'
+import { renderPolicyEditSection } from './policy-edit-section.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
-import { type ConsoleItem, readConsoleItemFromForm } from './subject.ts'
 import { CALLERS_NOT_RECORDED_NOTICE, renderFetchHistoryTable, renderUsageCaveats } from './usage-page.ts'
 
 const MAX_CALLERS = 20

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import { type CatalogQuery, OPERATOR_CATALOG_VIEWER } from '../../operations/catalog/catalog.ts'
-import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-visit.ts'
+import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
 import {
   CACHE_LOADING_NOTICE,
   INCOMPLETE_LISTING_NOTICE,
@@ -17,8 +17,8 @@ import {
   updateQueryString,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
-import { buildConsoleUrl, type ConsolePage, type ConsolePageContext } from './console-visit.ts'
+import { formatSizeForPage } from '../status-line.ts'
+import { buildConsoleUrl, type ConsolePage, type ConsolePageContext } from './console-page.ts'
 
 const ORDERS: Record<CatalogQuery['order'], string> = {
   size: 'Largest first',

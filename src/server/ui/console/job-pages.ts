@@ -14,7 +14,7 @@ import {
   updateQueryString,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime, formatDuration } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
 import type { ConsoleAction } from './action.ts'
 import {
   buildConsoleUrl,
@@ -23,7 +23,7 @@ import {
   hasWriteRole,
   renderItemLink,
   renderPostForm,
-} from './console-visit.ts'
+} from './console-page.ts'
 import { renderLogMessage } from './message.ts'
 import { renderWarmForm } from './warm-form.ts'
 

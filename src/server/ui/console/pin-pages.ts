@@ -13,8 +13,8 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
-import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, renderItemLink } from './console-visit.ts'
+import { formatSizeForPage } from '../status-line.ts'
+import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, renderItemLink } from './console-page.ts'
 
 /** All pin sets, by name. */
 export async function renderPinSetListPage({ operations, url, now }: ConsolePageContext): Promise<ConsolePage> {

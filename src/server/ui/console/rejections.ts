@@ -4,7 +4,7 @@ import type { RejectedRequestSummary } from '../../operations/activity/activity-
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
-import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-visit.ts'
+import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-page.ts'
 import { renderLogMessage } from './message.ts'
 
 const ROWS = 10

@@ -18,16 +18,16 @@ import {
 } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import { renderRecentRequests } from './caller-page.ts'
+import { type ConsoleItemId, parseConsoleItemId } from './console-item.ts'
 import {
   buildConsoleUrl,
   type ConsolePage,
   type ConsolePageContext,
   readActivityHistory,
   renderCallerLink,
-} from './console-visit.ts'
+} from './console-page.ts'
 import { renderItemPage } from './item-page.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
-import { type ConsoleItemId, parseConsoleItemId } from './subject.ts'
 import { CALLERS_NOT_RECORDED_NOTICE } from './usage-page.ts'
 
 const REQUEST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/

@@ -1,9 +1,9 @@
 import { html } from 'hono/html'
 import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-record.ts'
-import type { RadioGroup } from '../choice.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatMonthAndDay, formatTimeOfDay } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import type { RadioGroup } from '../radio-group.ts'
+import { formatSizeForPage } from '../status-line.ts'
 
 /** Positions are in percent and heights in pixels, so that text keeps its size at every width. */
 const TOP = 8

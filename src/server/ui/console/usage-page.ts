@@ -25,7 +25,7 @@ import {
   renderCallerLinks,
   renderItemLink,
   renderOrErrorNotice,
-} from './console-visit.ts'
+} from './console-page.ts'
 
 export const CALLERS_NOT_RECORDED_NOTICE = html`Callers are not recorded, because <code>history.callers</code> is off.`
 const ALL = { limit: Number.POSITIVE_INFINITY }

@@ -17,7 +17,7 @@ import {
   renderCallerLinks,
   renderOrErrorNotice,
   renderPostForm,
-} from './console-visit.ts'
+} from './console-page.ts'
 
 const MAX_TARGET_LENGTH = 600
 const COMMANDS = `terramirror wanted > wanted.txt                       # at this mirror

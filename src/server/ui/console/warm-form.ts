@@ -4,9 +4,9 @@ import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatCountWithNoun } from '../format.ts'
-import { formatSizeForPage } from '../state-line.ts'
+import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleAction, renderConfirmationPage } from './action.ts'
-import { buildConsoleUrl, type ConsolePageContext, renderPostForm, stripDefaultOrigin } from './console-visit.ts'
+import { buildConsoleUrl, type ConsolePageContext, renderPostForm, stripDefaultOrigin } from './console-page.ts'
 
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
 const MAX_PROBLEMS = 20

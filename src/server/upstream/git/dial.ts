@@ -1,9 +1,9 @@
 import type { Socket } from 'node:net'
-import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../../base/net/authority.ts'
+import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../../base/net/host-port.ts'
 import type { HttpProxy, ProxySelector } from '../../../base/net/proxy.ts'
 import { connectThroughSocks } from '../../../base/net/socks.ts'
-import { sharedDnsLookup } from '../name-lookup.ts'
-import type { TlsTrustStore } from '../trusted-roots.ts'
+import { sharedDnsLookup } from '../dns-lookup.ts'
+import type { TlsTrustStore } from '../tls-trust-store.ts'
 
 /** Opens a plain TCP connection to the host and port of a URL. Fails with `AddressRefused` or with Node's own error. */
 export type TcpDialer = (url: URL) => Promise<Socket>

@@ -6,8 +6,8 @@ import { listDefaultRootCas } from '../../../base/net/ca-certificates.ts'
 import { shellQuote } from '../../../base/runtime/shell-quote.ts'
 import type { GitEnvironment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
+import type { GitEgressProxy } from './git-egress-proxy.ts'
 import { findGitHostLogin } from './git-login.ts'
-import type { GitEgressProxy } from './tunnel-proxy.ts'
 
 export interface GitEnvironmentParts {
   /** A directory for this fetch only. The caller deletes it. */

@@ -1,6 +1,6 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
-import { toUpstreamErrorFields } from '../failure.ts'
+import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
 const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi

@@ -1,9 +1,9 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type BasicAuthLogin, formatBasicAuthHeader } from '../../../base/net/basic-login.ts'
+import { type BasicAuthLogin, formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import type { GitEnvironment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
-import type { GitEgressProxy } from './tunnel-proxy.ts'
+import type { GitEgressProxy } from './git-egress-proxy.ts'
 
 /** The login that is configured for a host; undefined if there is none. */
 export function findGitHostLogin(host: string, { basic, token = '' }: GitCredentials = {}): BasicAuthLogin | undefined {

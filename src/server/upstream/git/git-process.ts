@@ -1,6 +1,6 @@
 import { text } from 'node:stream/consumers'
-import { ResourceBudget } from '../../../base/concurrency/budget.ts'
-import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { findGitVersionProblem } from '../../../terraform/protocol/git-version.ts'
 import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
 import { GitProcessLauncher, gitUnavailableError } from './launcher/launcher.ts'

@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
-import { formatBasicAuthHeader } from '../../../base/net/basic-login.ts'
+import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
 import {
@@ -9,17 +9,17 @@ import {
   parseRemoteModuleSource,
   rejectedSourceError,
 } from '../../../terraform/protocol/module-source.ts'
-import { AttemptFailed } from '../failure.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
-import type { HostRateLimitTracker } from '../rate-limits.ts'
+import type { HostRateLimitTracker } from '../rate-limit-tracker.ts'
+import { AttemptFailed } from '../upstream-errors.ts'
 import { bareRepositoryContext, type GitCommandOptions, type GitEnvironment, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
+import type { GitEgressProxy } from './git-egress-proxy.ts'
 import { findGitRateLimitStatus, isGitAccessDenied, translateGitError } from './git-failure.ts'
 import { fetchCommit } from './git-fetch.ts'
 import { listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
-import { type GitBlobLocation, GitObjectReader } from './git-objects.ts'
+import { type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
 import { resolveRemoteRef } from './git-refs.ts'
-import type { GitEgressProxy } from './tunnel-proxy.ts'
 
 const MAX_SUBMODULES = 100
 const MAX_DEPTH = 5

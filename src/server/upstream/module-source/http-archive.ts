@@ -7,9 +7,9 @@ import type { ModuleFileTree, ModuleRevision, ModuleSizeLimits } from '../../../
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
 import { type ArchiveDigest, findDigestInChecksumFile } from '../../../terraform/protocol/module-checksum.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
-import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 

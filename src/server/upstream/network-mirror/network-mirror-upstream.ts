@@ -1,4 +1,4 @@
-import { awaitUnlessAborted } from '../../../base/concurrency/until-aborted.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import {
   filterStringElements,
@@ -8,7 +8,7 @@ import {
   type JsonValue,
 } from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { formatProviderZipName } from '../../../terraform/protocol/mirror-folder.ts'
+import { formatProviderZipName } from '../../../terraform/protocol/mirror-directory.ts'
 import {
   assertSha256,
   type PackageHash,
@@ -18,9 +18,8 @@ import {
 import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
+import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
-import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type {
   ArchiveStream,
@@ -30,7 +29,8 @@ import type {
   UpstreamRequest,
 } from '../provider-upstream.ts'
 import { parseJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
-import { ArchiveDigestResolver, type ArchiveDigestResolverParts } from './archive-digests.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
+import { ArchiveDigestResolver, type ArchiveDigestResolverParts } from './archive-digest-resolver.ts'
 
 const MAX_METADATA_BYTES = 5_000_000
 /** Each platform may cost a download. */

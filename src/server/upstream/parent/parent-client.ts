@@ -1,6 +1,5 @@
 import { isRejectedByParent, MirrorError, NOT_FOUND_CODES } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
-import { toUpstreamErrorFields } from '../failure.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,
@@ -9,6 +8,7 @@ import type {
 } from '../http-client.ts'
 import type { ParentMirror } from '../parent-upstream.ts'
 import type { ArchiveStream, UpstreamRequest } from '../provider-upstream.ts'
+import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000

@@ -3,7 +3,7 @@ import type { JsonValue } from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { measureJson } from '../../../terraform/protocol/json-size.ts'
 import type { UpstreamMetadataResponse } from '../http-client.ts'
-import { extractOriginErrorMessage } from '../origin-text.ts'
+import { extractOriginErrorMessage } from '../origin-error-message.ts'
 
 /** Real responses have at most six levels. Much deeper JSON can be parsed, but serializing it overflows the stack. */
 const MAX_NESTING = 100

@@ -7,7 +7,7 @@ import { type ModuleVersionList, parseModuleVersions } from '../../../terraform/
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { OriginClient, UpstreamMetadataRequest, UpstreamMetadataResponse } from '../http-client.ts'
-import type { ModuleSourceFetcher } from '../module-source/module-sources.ts'
+import type { ModuleSourceFetcher } from '../module-source/module-source-fetcher.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
 import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonObject } from '../../../base/json.ts'
-import type { BasicAuthLogin } from '../../../base/net/basic-login.ts'
+import type { BasicAuthLogin } from '../../../base/net/basic-auth.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { parseDownloadMetadata } from '../../../terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../terraform/protocol/download-metadata.ts'
 import {
   FIRST_SIGNED_TERRAGRUNT,
   findArchivePlatform,
@@ -13,7 +13,7 @@ import {
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../../terraform/protocol/provider-versions.ts'
-import type { UnverifiedRelease } from '../../../terraform/protocol/release-claim.ts'
+import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import { assertVersion, compareVersions, sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'

@@ -8,10 +8,14 @@ import { GitFailed } from '../git/git-command.ts'
 import { GIT_DISK_FULL_PATTERN, summarizeGitStderr } from '../git/git-failure.ts'
 import { detectGitObjectFormat } from '../git/git-refs.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
+import type {
+  GitBundleInfo,
+  IncomingGitBundle,
+  PinnedRefsForExport,
+  TemporaryGitBundle,
+} from '../git-repository-store.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
-import type { GitBundleInfo, IncomingGitBundle, PinnedRefsForExport, TemporaryGitBundle } from '../repository-copies.ts'
-import type { GitRemote } from './copy-update.ts'
-import { planTagsForUnreachableCommits } from './kept-tags.ts'
+import type { GitRemote } from './bare-repository-update.ts'
 import { gitCommandSucceeds, readBranchesAndTags, readDefaultBranch, runGitShowRef, writeGitRefs } from './local-git.ts'
 import { applyPinnedRefs } from './pinned-refs.ts'
 import {
@@ -24,6 +28,7 @@ import {
   withoutConflictingRefs,
 } from './refs.ts'
 import { isBundleOlderThanRepository, readRefsSeenAt } from './refs-date.ts'
+import { planTagsForUnreachableCommits } from './retention-tags.ts'
 
 const FILE = 'repository.bundle'
 

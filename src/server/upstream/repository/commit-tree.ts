@@ -1,8 +1,8 @@
 import { posix } from 'node:path'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { type FileOrLinkEntry, flattenModuleTree } from '../../../terraform/module-archive/tree-layout.ts'
-import { GitObjectReader } from '../git/git-objects.ts'
-import type { CommitTree } from '../repository-copies.ts'
+import { GitObjectReader } from '../git/git-object-reader.ts'
+import type { CommitTree } from '../git-repository-store.ts'
 import { createOfflineGitEnvironment } from './local-git.ts'
 
 /** Only the names are kept in memory, so sizes do not matter. */

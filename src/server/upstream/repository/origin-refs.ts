@@ -5,10 +5,10 @@ import {
   parseRepositoryAddress,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import { toUpstreamErrorFields } from '../failure.ts'
 import { isGitNotFoundError } from '../git/git-failure.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
-import type { RepositoryUpdateOptions } from '../repository-copies.ts'
+import type { RepositoryUpdateOptions } from '../git-repository-store.ts'
+import { toUpstreamErrorFields } from '../upstream-errors.ts'
 
 /** Where the repositories of a host are fetched, and which redirects are followed. */
 export interface ListOriginRefsOptions extends Pick<RepositoryUpdateOptions, 'onListed'> {

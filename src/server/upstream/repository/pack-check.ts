@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RepositoryIntegrityCheckOptions } from '../repository-copies.ts'
+import type { RepositoryIntegrityCheckOptions } from '../git-repository-store.ts'
 
 /**
  * True if every pack and index of a bare repository matches its trailing checksum. Git does not verify that when it

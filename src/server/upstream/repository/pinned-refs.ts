@@ -1,4 +1,4 @@
-import type { GitBundleInfo, PinnedRefsForExport } from '../repository-copies.ts'
+import type { GitBundleInfo, PinnedRefsForExport } from '../git-repository-store.ts'
 import {
   type GitRefs,
   getReleaseTags,

@@ -1,4 +1,4 @@
-import type { MovedTag, ReleaseTagCommits } from '../repository-copies.ts'
+import type { MovedTag, ReleaseTagCommits } from '../git-repository-store.ts'
 
 /** A tag: the object that the ref names, and its commit. They differ for annotated tags. */
 interface Tag {

@@ -1,5 +1,5 @@
 import { resolveRemoteTrackingRef } from '../../../terraform/protocol/module-source.ts'
-import type { GitRefLookupResult } from '../repository-copies.ts'
+import type { GitRefLookupResult } from '../git-repository-store.ts'
 import { createLocalGitRunner, readDefaultBranch, runGitShowRef } from './local-git.ts'
 import { GIT_BUNDLE_REF_ARGS, mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs } from './refs.ts'
 import { readRefsSeenAt } from './refs-date.ts'

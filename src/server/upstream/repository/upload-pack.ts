@@ -1,7 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { GitFailed } from '../git/git-command.ts'
 import { type GitProcess, startGitProcess } from '../git/git-process.ts'
-import type { UploadPackRequest } from '../repository-copies.ts'
+import type { UploadPackRequest } from '../git-repository-store.ts'
 import { createOfflineGitEnvironment } from './local-git.ts'
 
 /** Git's error messages for a repository with damaged files. */

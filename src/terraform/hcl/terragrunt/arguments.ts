@@ -1,6 +1,6 @@
 import { evaluateExpression, findDefiningExpression } from '../evaluation.ts'
 import { type HclBlock, type HclExpression, isExpressionKind } from '../hcl-body.ts'
-import { evaluateOrReport, locateRequirement, type RequirementScan } from '../needs.ts'
+import { evaluateOrReport, locateRequirement, type RequirementScan } from '../requirement-scan.ts'
 import type { SourceDirectory } from '../source-tree.ts'
 import {
   asHclList,

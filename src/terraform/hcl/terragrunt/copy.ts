@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType } from '../hcl-body.ts'
-import { evaluateOrReport, locateRequirement, type RequirementScan } from '../needs.ts'
+import { evaluateOrReport, locateRequirement, type RequirementScan } from '../requirement-scan.ts'
 import { getParentPath, joinSourcePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 import { asHclList, asHclString, type HclValue, NotConstant } from '../value.ts'
 import type { GeneratedFile, GeneratedFilesByPath } from './generate.ts'

@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { yieldToEventLoop } from '../../../base/concurrency/pause.ts'
+import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { findDefiningExpression, type ScopedExpression } from '../evaluation.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
@@ -10,7 +10,7 @@ import {
   type RequirementLocation,
   type RequirementScan,
   type ScanProblem,
-} from '../needs.ts'
+} from '../requirement-scan.ts'
 import { joinSourcePath, type SourceDirectory } from '../source-tree.ts'
 import {
   asHclObject,

@@ -1,10 +1,10 @@
 import { vi } from 'vitest'
-import { type GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { type GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { CURRENT_PLATFORM } from '../../../fixtures/terraform-cli.ts'
 import { type InitAttempt, initRootModules, runInitUnderExec } from './clients.ts'
-import type { SimulationLog } from './journal.ts'
 import { parseMissingItems, someLineHasAllWords } from './missing-items.ts'
+import type { SimulationLog } from './simulation-log.ts'
 import type { RootOnPlatform } from './teams.ts'
 
 export interface ExportTransfer {

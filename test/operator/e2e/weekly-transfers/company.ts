@@ -2,15 +2,15 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { getClientCommandName } from '../../../client/laptop.ts'
 import { describeClient, findPrograms } from '../../../clients.ts'
-import { type GitTestbed, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { type GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import type { CommandResult } from '../../../fixtures/run-command.ts'
 import type { SeededRandom } from '../../../server/chaos/random.ts'
 import { writeFileTree } from '../../../server/in-house/in-house-fixture.ts'
 import type { ExportTransfer } from './air-gap.ts'
 import { createShuffledDeck } from './deck.ts'
-import { SIMULATED_PLATFORMS, type SimulatedOrigins, summarizeDependencies } from './internet.ts'
-import type { SimulationLog } from './journal.ts'
+import { SIMULATED_PLATFORMS, type SimulatedOrigins, summarizeDependencies } from './simulated-origins.ts'
+import type { SimulationLog } from './simulation-log.ts'
 import {
   generateRootModule,
   listRootsOnPlatforms,

@@ -3,7 +3,7 @@ import type { AirGappedSite, ExportTransfer } from './air-gap.ts'
 import { runTerraformGet } from './clients.ts'
 import { SimulatedCompany, type SimulationEnvironment } from './company.ts'
 import { createShuffledDeck } from './deck.ts'
-import { SIMULATED_MODULES, SIMULATED_PROVIDERS, SIMULATED_REPOSITORIES } from './internet.ts'
+import { SIMULATED_MODULES, SIMULATED_PROVIDERS, SIMULATED_REPOSITORIES } from './simulated-origins.ts'
 import type { SimulatedTeam } from './teams.ts'
 
 const DAY_MS = 86_400_000

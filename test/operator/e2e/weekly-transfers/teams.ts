@@ -1,9 +1,9 @@
 import { formatRequiredProviders } from '../../../client/laptop.ts'
 import type { Client } from '../../../clients.ts'
-import { getGitItemName } from '../../../fixtures/git-stage.ts'
+import { getGitItemName } from '../../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls, type TestModuleCall } from '../../../fixtures/module-client.ts'
-import type { SimulatedOrigins } from './internet.ts'
+import type { SimulatedOrigins } from './simulated-origins.ts'
 
 export interface SimulatedTeam {
   /** Also the name of its pin set. */

@@ -1,11 +1,11 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { GitTestbed } from '../../../fixtures/git-stage.ts'
+import { GitTestbed } from '../../../fixtures/git-testbed.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
 import { createSeededRandom } from '../../../server/chaos/random.ts'
 import { AirGappedSite } from './air-gap.ts'
-import { SimulatedOrigins } from './internet.ts'
-import { SimulationLog } from './journal.ts'
+import { SimulatedOrigins } from './simulated-origins.ts'
 import { ORIGIN_CHANGE_EVENTS, WeeklyTransferSimulation } from './simulation.ts'
+import { SimulationLog } from './simulation-log.ts'
 import { MODULE_SOURCE_STYLES } from './teams.ts'
 
 const { HEAVY, SEED } = process.env

@@ -5,7 +5,7 @@
 import { silentLog } from '../../../../src/base/log.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
-import { createInventoryFixture, neverAbortedSignal } from './stock-fixture.ts'
+import { createInventoryFixture, neverAbortedSignal } from './inventory-fixture.ts'
 
 const [dataDir = '', timing, operation] = process.argv.slice(2)
 const directory = await openDataDirectory({ dataDir, log: silentLog() })

@@ -5,8 +5,8 @@ import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import type { ItemRecordStore } from '../../../../src/server/cache/inventory/item-records.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
-import { createTempDirectory } from '../../store/temp-folder.ts'
-import { createInventoryFixture, readItemsFromRecords } from './stock-fixture.ts'
+import { createTempDirectory } from '../../store/temp-directory.ts'
+import { createInventoryFixture, readItemsFromRecords } from './inventory-fixture.ts'
 
 const SCRIPT = fileURLToPath(new URL('inventory-child.ts', import.meta.url))
 const cases = [

@@ -20,7 +20,7 @@ import {
   parseTestPackageId,
   readItemsFromRecords,
   sha256OfText,
-} from './stock-fixture.ts'
+} from './inventory-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { CachedItemIndex, type CachedItemQuery } from '../../../../src/server/cache/inventory/item-index.ts'
-import { createCachedItem, sha256OfText } from './stock-fixture.ts'
+import { createCachedItem, sha256OfText } from './inventory-fixture.ts'
 
 const names = [
   'a.test/acme-x/widget 1.0.0 linux_amd64',

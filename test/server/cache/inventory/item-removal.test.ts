@@ -11,7 +11,7 @@ import {
   parseTestModuleId,
   parseTestPackageId,
   sha256OfText,
-} from './stock-fixture.ts'
+} from './inventory-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'

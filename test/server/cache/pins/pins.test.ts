@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import type { ReadonlyJob } from '../../../../src/server/operations/jobs/job.ts'
 import { PinSetOperations } from '../../../../src/server/operations/pins.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'

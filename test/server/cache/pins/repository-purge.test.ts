@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { createRepositoryOperations } from '../../../../src/server/operations/repositories/repository-operations.ts'
 import { parseRepositoryName } from '../../../../src/terraform/protocol/repository-address.ts'
 import { createRecordingLog } from '../../mirror/parts-fixture.ts'

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { CachedItem } from '../../../../src/server/cache/inventory/cached-item.ts'
 import { findEvictionCandidates } from '../../../../src/server/cache/space/eviction-order.ts'
-import { createCachedItem } from '../inventory/stock-fixture.ts'
+import { createCachedItem } from '../inventory/inventory-fixture.ts'
 
 const entry = fc.record({
   content: fc.integer({ min: 0, max: 400 }),

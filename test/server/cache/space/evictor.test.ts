@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
 import type { DiskSpaceObserver } from '../../../../src/server/cache/observer.ts'
-import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { CacheEvictor } from '../../../../src/server/cache/space/evictor.ts'
 import { OrphanBlobSweeper } from '../../../../src/server/cache/space/orphan-sweep.ts'
 import type { BlobHoldTracker } from '../../../../src/server/store/blob-holds.ts'
-import { EvictionSafeBlobStore } from '../../../../src/server/store/holding-blob-store.ts'
+import { EvictionSafeBlobStore } from '../../../../src/server/store/eviction-safe-blob-store.ts'
 import { createLockingWriter } from '../../mirror/locked-writes.ts'
 import { createRecordingLog, flushEventLoop } from '../../mirror/parts-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
@@ -16,7 +16,7 @@ import {
   parseTestModuleId,
   parseTestPackageId,
   sha256OfText,
-} from '../inventory/stock-fixture.ts'
+} from '../inventory/inventory-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'

@@ -3,11 +3,11 @@ import { randomBytes } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { SpaceTrackingBlobStore } from '../../../../src/server/cache/space/counted-blob-store.ts'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
+import { SpaceTrackingBlobStore } from '../../../../src/server/cache/space/space-tracking-blob-store.ts'
 import { DiskBlobStore } from '../../../../src/server/store/disk/disk-blob-store.ts'
 import { DurableDirectoryTree } from '../../../../src/server/store/disk/durable-directories.ts'
-import { createTempDirectory } from '../../store/temp-folder.ts'
+import { createTempDirectory } from '../../store/temp-directory.ts'
 
 let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let disk: DiskBlobStore

@@ -13,6 +13,7 @@ import {
   requireWidgetProvider,
 } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
+import { startReverseProxy } from '../../../fixtures/reverse-proxy.ts'
 import {
   CURRENT_PLATFORM,
   createWorkspace,
@@ -20,7 +21,6 @@ import {
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
 import { createTestCa, type TestCa } from '../../../fixtures/tls-fixture.ts'
-import { startReverseProxy } from '../../../fixtures/tls-front.ts'
 import { BASE_ENV, QUOTED_PROGRAM } from '../../../programs.ts'
 
 const WIDGET = `${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`

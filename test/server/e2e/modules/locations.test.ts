@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles, parseServedLocation, requestModuleDownload } from '../../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
+import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 
 const FILES = { 'main.tf': '# root\n', 'modules/a/main.tf': '# a\n' }
 

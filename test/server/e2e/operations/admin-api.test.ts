@@ -8,8 +8,8 @@ import { openAdminStream, readAdminToken, requestAdmin } from '../../../fixtures
 import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { publishSampleModules } from '../../../fixtures/origin/sample-modules.ts'
-import { createOpenApiValidator } from '../../admin/document-check.ts'
-import { arbitraryAdminRequest } from '../../admin/wild-requests.ts'
+import { arbitraryAdminRequest } from '../../admin/fuzz-requests.ts'
+import { createOpenApiValidator } from '../../admin/openapi-validator.ts'
 
 const HOST = 'registry.example.test'
 const ITEM = `${HOST}/acme/widget 1.0.0 linux_amd64`

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
-import { sendProbeRequest } from '../../../../src/doctor/mirror-request.ts'
+import { sendProbeRequest } from '../../../../src/doctor/probe-request.ts'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { fetchModuleFiles } from '../../../fixtures/module-client.ts'

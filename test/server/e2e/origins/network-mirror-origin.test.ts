@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { runDiagnostics } from '../../../../src/doctor/examination.ts'
+import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'

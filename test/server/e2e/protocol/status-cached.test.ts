@@ -6,7 +6,7 @@ import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts
 import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import type { PublishProviderOptions } from '../../../fixtures/origin/release.ts'
 import { fetchVerificationFiles } from '../../../fixtures/registry-client.ts'
-import { cacheProviderArchive, expectRouteStatuses } from '../../../fixtures/status-answers.ts'
+import { cacheProviderArchive, expectRouteStatuses } from '../../../fixtures/route-statuses.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 /** Status codes for items that are cached, are rejected, or cannot be stored. */

@@ -6,10 +6,10 @@ import { buffer } from 'node:stream/consumers'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { runDiagnostics } from '../../../../src/doctor/examination.ts'
-import { packExportArchive } from '../../../../src/server/store/disk/directory-archive.ts'
+import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
+import { packExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
-import { GitTestbed, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import {
   type InProcessTestMirror,
   MIRROR_PROCESS_ENV,

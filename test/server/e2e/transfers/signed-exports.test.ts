@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { runDiagnostics } from '../../../../src/doctor/examination.ts'
+import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
 import { readDocsCodeBlocks, SimulatedUserMachine } from '../../../docs/guide.ts'
 import { getAdminEndpoint, readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
-import { GitTestbed, runAdminCommand } from '../../../fixtures/git-stage.ts'
+import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import {
   type InProcessTestMirror,
   prepareMirrorDirectory,

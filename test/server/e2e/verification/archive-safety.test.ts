@@ -10,7 +10,11 @@ import {
   networkMirrorConfig,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
-import { makeUnusualZips, UNUSUAL_ZIP_PROVIDER_TYPE, type UnusualZipCase } from '../../../terraform/verify/odd-zips.ts'
+import {
+  makeUnusualZips,
+  UNUSUAL_ZIP_PROVIDER_TYPE,
+  type UnusualZipCase,
+} from '../../../terraform/verify/unusual-zips.ts'
 
 const HOST = 'registry.example.test'
 const OTHER = 'other.example.test'

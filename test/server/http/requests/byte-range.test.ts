@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type ByteRange, parseByteRange } from '../../../../src/server/http/requests/byte-range.ts'
-import { measureCpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../../../terraform/protocol/parser-assertions.ts'
 
 const rangeLike = fc
   .tuple(

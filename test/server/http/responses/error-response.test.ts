@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type ErrorCode, type ErrorFields, MirrorError } from '../../../../src/base/errors.ts'
-import type { RequestCaller } from '../../../../src/server/access/gate.ts'
+import type { RequestCaller } from '../../../../src/server/access/access-gate.ts'
 import { mapsToHttp404, toErrorResponse } from '../../../../src/server/http/responses/error-response.ts'
 
 const source = readFileSync(new URL('../../../../src/base/errors.ts', import.meta.url), 'utf8')

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { createRequestListener } from '../../../../src/server/http/request-listener.ts'
-import { RequestRecorder } from '../../../../src/server/http/requests/request-account.ts'
+import { RequestRecorder } from '../../../../src/server/http/requests/request-recorder.ts'
 import { createHealthRoutes, type ReadinessState } from '../../../../src/server/http/routes/health-routes.ts'
 import { Metrics } from '../../../../src/server/metrics/metrics.ts'
 

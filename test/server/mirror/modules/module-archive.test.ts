@@ -3,7 +3,7 @@ import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
 import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
-import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 
 const NEVER = new AbortController().signal

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { parseCachedProviderVersions } from '../../../../src/server/mirror/providers/provider-lists.ts'
 import { parseProviderVersions } from '../../../../src/terraform/protocol/provider-versions.ts'
-import { measureCpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
+import { measureCpuMs } from '../../../terraform/protocol/parser-assertions.ts'
 
 const source = { host: 'reg.example.test', upstreamUrl: 'https://reg.example.test/v1/providers/acme/widget/versions' }
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { RepositorySpaceTracker } from '../../../../src/server/mirror/repositories/repository-space.ts'
-import type { GitRepositoryStore, StoredGitRepository } from '../../../../src/server/upstream/repository-copies.ts'
+import type { GitRepositoryStore, StoredGitRepository } from '../../../../src/server/upstream/git-repository-store.ts'
 import {
   parseRepositoryAddress,
   type RepositoryAddress,

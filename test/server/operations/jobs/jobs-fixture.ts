@@ -1,9 +1,9 @@
 import { setTimeout } from 'node:timers/promises'
 import { z } from 'zod'
-import { ClientFetchTracker } from '../../../../src/server/mirror/client-work.ts'
+import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
 import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../../../../src/server/operations/jobs/job.ts'
-import type { JobContext, JobHandler } from '../../../../src/server/operations/jobs/job-kind.ts'
-import { JobScheduler, type JobSchedulerParts } from '../../../../src/server/operations/jobs/jobs.ts'
+import type { JobContext, JobHandler } from '../../../../src/server/operations/jobs/job-handler.ts'
+import { JobScheduler, type JobSchedulerParts } from '../../../../src/server/operations/jobs/job-scheduler.ts'
 import { createRecordingLog, ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 

@@ -1,6 +1,6 @@
 import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
 import type { ReleaseId } from '../../../../src/server/cache/item-name.ts'
-import { PinSetStore } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-items.ts'
 import { ProviderItemRecords } from '../../../../src/server/mirror/providers/package-items.ts'
 import type { OperationsByKind } from '../../../../src/server/operations/kinds/kind.ts'

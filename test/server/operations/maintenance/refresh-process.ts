@@ -1,5 +1,5 @@
-import { VerifyingBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
+import { VerifyingBlobStore } from '../../../../src/server/store/verifying-blob-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import {
   createProviderTestParts,

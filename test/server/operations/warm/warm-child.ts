@@ -4,7 +4,7 @@
  */
 import { silentLog } from '../../../../src/base/log.ts'
 import { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
-import { openDiskWarmFixture } from './warm-host.ts'
+import { openDiskWarmFixture } from './disk-warm-fixture.ts'
 
 const [directory = '', request] = process.argv.slice(2)
 const host = await openDiskWarmFixture(directory, silentLog())

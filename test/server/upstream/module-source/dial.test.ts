@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createProxySelector } from '../../../../src/base/net/proxy.ts'
 import { AddressRefused } from '../../../../src/server/upstream/address-guard.ts'
 import { createSsrfSafeDialer, type TcpDialerOptions } from '../../../../src/server/upstream/git/dial.ts'
-import { createTlsTrustStore } from '../../../../src/server/upstream/trusted-roots.ts'
+import { createTlsTrustStore } from '../../../../src/server/upstream/tls-trust-store.ts'
 import { startForwardProxy, startSocksProxy, type TestForwardProxy } from '../../../fixtures/proxy-fixture.ts'
 import { getSharedTestCa } from '../origin-fixture.ts'
 

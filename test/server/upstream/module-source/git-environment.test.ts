@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { createTestCa } from '../../../fixtures/tls-fixture.ts'
 
 test('git trusts the CAs from SSL_CERT_FILE, the system and the configuration', async () => {

@@ -8,7 +8,7 @@ import { openHttpModuleArchive } from '../../../../src/server/upstream/module-so
 import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
 import type { ArchiveChunk } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
-import { type FileTree, TempSourceDirectory } from '../../../fixtures/archive-fixture.ts'
+import { type FileTree, TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 
 const LIMITS = { downloadBytes: 1_000_000, unpackedBytes: 10_000_000, files: 100 }
 const FILES: FileTree = {

@@ -24,7 +24,7 @@ import {
   formatHostBlock,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../parser-assertions.ts'
 
 const VERSIONS = [
   ...['0.9.0', '1.0.0', '1.0.1', '1.1.0', '1.2.3-rc.1', '1.2.3', '1.2.4+build.1', '1.2.10', '1.3.0-beta1', '1.10.0'],

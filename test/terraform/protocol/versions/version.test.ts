@@ -8,7 +8,7 @@ import {
   parseVersion,
   sortByVersion,
 } from '../../../../src/terraform/protocol/versions/version.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../only-mirror-errors.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../parser-assertions.ts'
 
 const identifier = fc.oneof(fc.nat({ max: 300 }).map(String), fc.stringMatching(/^[a-z-][0-9a-zA-Z-]{0,3}$/))
 const version = fc

@@ -1,12 +1,17 @@
 import type { ExplainFinding } from '../../../../admin-api/explain.ts'
 import type { ModuleId } from '../../../cache/item-name.ts'
-import type { ModuleStore } from '../../../mirror/modules/cached-modules.ts'
-import type { ModuleArchiveCache } from '../../../mirror/modules/module-archives.ts'
+import type { ModuleArchiveCache } from '../../../mirror/modules/module-archive-cache.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
+import type { ModuleStore } from '../../../mirror/modules/module-store.ts'
 import type { UpstreamAvailability } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
+import {
+  createNotCachedFinding,
+  describeFileRepair,
+  describeTimeAgo,
+  errorToFinding,
+} from '../../maintenance/explain-findings.ts'
 import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
-import { createNotCachedFinding, describeFileRepair, describeTimeAgo, errorToFinding } from '../../maintenance/fact.ts'
 
 export interface ExplainModuleParts {
   readonly sources: UpstreamAvailability

@@ -1,10 +1,10 @@
-import type { CachedModule } from '../../../../admin-api/stock.ts'
-import { mapInBatches } from '../../../../base/concurrency/in-batches.ts'
+import type { CachedModule } from '../../../../admin-api/inventory.ts'
+import { mapInBatches } from '../../../../base/concurrency/map-in-batches.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../../cache/item-name.ts'
-import type { ModuleStore } from '../../../mirror/modules/cached-modules.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
+import type { ModuleStore } from '../../../mirror/modules/module-store.ts'
 import type { ItemUsageLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. */

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleId } from '../../../cache/item-name.ts'
-import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/cached-modules.ts'
 import { assertModuleUnchanged, type FetchedModuleContent } from '../../../mirror/modules/module-change.ts'
 import {
   listModuleArchiveStates,
@@ -9,6 +8,7 @@ import {
   ModuleRecord,
 } from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
+import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/module-store.ts'
 import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
 import type { ModuleFileTree, ModuleRevision } from '../../../upstream/module-upstream.ts'

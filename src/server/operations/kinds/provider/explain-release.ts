@@ -2,24 +2,24 @@ import type { ExplainFinding } from '../../../../admin-api/explain.ts'
 import { pluralize } from '../../../../base/plural.ts'
 import { tryParsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
-import type { ArchiveCache } from '../../../mirror/providers/archives.ts'
-import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
+import type { ArchiveCache } from '../../../mirror/providers/archive-cache.ts'
+import { summarizeAuthentication } from '../../../mirror/providers/authentication-summary.ts'
 import type { ProviderVersionRecords } from '../../../mirror/providers/provider-records.ts'
-import type { ChangedReleaseFile } from '../../../mirror/providers/release-growth.ts'
+import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
+import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
+import type { ChangedReleaseFile } from '../../../mirror/providers/release-merge.ts'
 import type { ProviderTrustRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
-import type { ReleaseCache } from '../../../mirror/providers/releases.ts'
-import { summarizeAuthentication } from '../../../mirror/providers/shown-authentication.ts'
 import type { UpstreamAvailability } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
-import type { VerifyingBlobStore } from '../../../store/checked-blob-store.ts'
-import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
+import type { VerifyingBlobStore } from '../../../store/verifying-blob-store.ts'
 import {
   createFindingTopic,
   createNotCachedFinding,
   describeFileRepair,
   describeTimeAgo,
   errorToFinding,
-} from '../../maintenance/fact.ts'
+} from '../../maintenance/explain-findings.ts'
+import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
 
 export interface ExplainReleaseParts {
   readonly sources: UpstreamAvailability

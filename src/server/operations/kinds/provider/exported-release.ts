@@ -1,18 +1,18 @@
 import { redactUrl } from '../../../../base/redaction.ts'
-import { parseDownloadMetadata } from '../../../../terraform/protocol/download-document.ts'
+import { parseDownloadMetadata } from '../../../../terraform/protocol/download-metadata.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type {
   PublishedPlatform,
   UnverifiedChecksums,
   UnverifiedRelease,
-} from '../../../../terraform/protocol/release-claim.ts'
+} from '../../../../terraform/protocol/unverified-release.ts'
 import {
   getChecksumFileDigests,
   type ReleasePackage,
   type ReleaseRecord,
 } from '../../../mirror/providers/release-record.ts'
-import { invalidExportError } from '../../../store/directory-entry.ts'
+import { invalidExportError } from '../../../store/export-entry.ts'
 
 /** A release in an export, with every blob that `listVerificationFileDigests` names. */
 export interface ExportedRelease {

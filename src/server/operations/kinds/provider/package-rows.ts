@@ -1,5 +1,5 @@
-import type { CachedPackage } from '../../../../admin-api/stock.ts'
-import { mapInBatches } from '../../../../base/concurrency/in-batches.ts'
+import type { CachedPackage } from '../../../../admin-api/inventory.ts'
+import { mapInBatches } from '../../../../base/concurrency/map-in-batches.ts'
 import { toZhHash } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
@@ -10,10 +10,10 @@ import {
   parseItemName,
   toPackageId,
 } from '../../../cache/item-name.ts'
-import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
-import type { PackageHashCache } from '../../../mirror/providers/package-hashes.ts'
+import { summarizeAuthentication } from '../../../mirror/providers/authentication-summary.ts'
+import type { PackageHashCache } from '../../../mirror/providers/package-hash-cache.ts'
+import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
-import { summarizeAuthentication } from '../../../mirror/providers/shown-authentication.ts'
 import type { ItemUsageLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. Reads the record of each release once. */

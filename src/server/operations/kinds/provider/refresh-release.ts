@@ -2,8 +2,8 @@ import type { RefreshResult } from '../../../../admin-api/changes.ts'
 import { MirrorError } from '../../../../base/errors.ts'
 import { formatProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
-import type { ProviderStore } from '../../../mirror/providers/cached-providers.ts'
-import type { ReleaseCache } from '../../../mirror/providers/releases.ts'
+import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
+import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
 
 /** As `AddressOperations.refresh`. */
 export async function refreshRelease(

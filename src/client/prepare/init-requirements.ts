@@ -1,0 +1,186 @@
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join, relative, resolve, sep } from 'node:path'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { scanRootModule } from '../../terraform/hcl/module-requirements.ts'
+import {
+  type FileAndLine,
+  type InitRequirements,
+  type RemoteModuleCall,
+  startRequirementScan,
+} from '../../terraform/hcl/requirement-scan.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
+import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
+import { parseModuleSource, parseRegistrySource } from '../../terraform/protocol/module-source.ts'
+import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { formatRepositoryAddress, parseRepositoryModuleCall } from '../../terraform/protocol/repository-address.ts'
+import { parseModuleVersion, parseVersion } from '../../terraform/protocol/versions/version.ts'
+import {
+  formatVersionConstraint,
+  parseModuleVersionConstraint,
+  parseVersionConstraint,
+  satisfiesConstraint,
+} from '../../terraform/protocol/versions/version-constraint.ts'
+import { DEFAULT_GIT_REF } from '../../terraform/protocol/warm-source.ts'
+import type { ExecSession } from '../exec/session.ts'
+import type { InitRequirement } from '../exec/traffic-recorder.ts'
+import { openSourceTree } from './declared-providers.ts'
+import type { InitCommand } from './init-command.ts'
+import { type InstalledModule, listInstalledModules } from './installed-items.ts'
+import { type InstalledProvider, listInstalledProviders } from './installed-providers.ts'
+import { findModuleMissingFromManifest } from './module-directory.ts'
+import { CURRENT_PLATFORM } from './prepare-provider.ts'
+import { ProviderInstallationSources } from './provider-sources.ts'
+
+const READ_LIMIT_MS = 2_000
+const MAX_LOCATIONS = 3
+
+interface RequirementParts {
+  /** Its `TF_CLI_CONFIG_FILE` names the redirected configuration. */
+  readonly env: NodeJS.ProcessEnv
+  readonly session: Pick<ExecSession, 'loadResult' | 'settings'>
+}
+
+/**
+ * The requirements of an `init` that has just failed: the providers of the root and of all installed modules, and the
+ * modules that it still had to choose.
+ * @throws the abort reason, or a timeout
+ */
+export async function readInitRequirements(
+  init: InitCommand,
+  parts: RequirementParts,
+  signal: AbortSignal,
+): Promise<InitRequirement[]> {
+  const { client, directory, dataDirectory } = init
+  const { env, session } = parts
+  const registry = DEFAULT_REGISTRIES[client]
+  // OpenTofu computes sources and versions from variables, which may also be on the command line.
+  const args = [env.TF_CLI_ARGS_init ?? '', ...init.argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
+  const tree = openSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
+  const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
+  const reading = startRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
+  await scanRootModule({ tree, path: '' }, reading)
+
+  const installed = await listInstalledModules(init.dataDirectory)
+  const copied = init.fromModule && toModuleRequirement({ source: init.fromModule, version: undefined }, registry)
+  const modules: InitRequirement[] = copied ? [copied] : []
+  // Following a call appends the calls of its module.
+  for (const call of reading.needs.calls) {
+    const module = toModuleRequirement(call, registry)
+    const recorded = installed.find((each) => isInstalledFor(call, each, registry))?.Dir
+    const found =
+      (await findModuleMissingFromManifest(call, { address: module?.address, dataDirectory, session })) ?? recorded
+    if (found !== undefined) {
+      const path = relative(directory, resolve(directory, found)).replaceAll(sep, '/')
+      await call.follow({ tree, path }, { ...reading, key: call.key })
+    }
+    // An outdated `modules.json` may name what is gone.
+    const isInstalled = recorded !== undefined && !init.isUpgrade && existsSync(resolve(directory, recorded))
+    if (module !== undefined && !isInstalled) modules.push({ ...module, ...formatLocations([call]) })
+  }
+  // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
+  const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
+  const providers = (init.installsProviders ? listProviders(reading.needs) : []).filter(
+    (requirement) => requirement.hashes?.length || !present.some((each) => fulfills(each, requirement)),
+  )
+  const locate = (requirement: InitRequirement): InitRequirement => ({
+    ...requirement,
+    places: requirement.places?.map((place) => join(directory, place)) ?? [],
+  })
+  const required = reading.needs.providers.map(({ source }) => formatProviderAddress(source))
+  // A client ignores what the other client has locked.
+  const own = providers.filter(
+    ({ address }) =>
+      required.includes(address) ||
+      (findClientByDefaultRegistry(parseFullItemAddress(address).address.hostname) ?? client) === client,
+  )
+  const next = modules.length === 0 ? [] : await filterMirrorOnlyProviders(own.map(locate), init, parts)
+  return [...modules.map((requirement) => ({ ...requirement, next })), ...providers].map(locate)
+}
+
+/** Filters providers that a client has not requested yet down to those that it can get only from the mirror. */
+export async function filterMirrorOnlyProviders(
+  providers: readonly InitRequirement[],
+  init: InitCommand,
+  { env, session }: RequirementParts,
+): Promise<InitRequirement[]> {
+  const text = await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8').catch(() => '')
+  const sources = new ProviderInstallationSources(init, text, session.settings)
+  return providers.flatMap((requirement) => {
+    const { kind, address } = parseFullItemAddress(requirement.address)
+    return kind === 'provider' && sources.needsMirror(address, env) ? { ...requirement, hashes: [] } : []
+  })
+}
+
+/** Undefined unless it is a registry module or a repository. */
+export function toModuleRequirement(
+  { source, version = '' }: Pick<RemoteModuleCall, 'source' | 'version'>,
+  registry: Hostname,
+): InitRequirement | undefined {
+  const parsed = tryOrUndefined(() => parseRegistrySource(source, registry))
+  if (parsed?.kind === 'registry')
+    return { address: formatModuleAddress(parsed.address), version, directory: parsed.subfolder }
+  const call = parseRepositoryModuleCall(source)
+  return (
+    call && {
+      address: formatRepositoryAddress(call.address),
+      version: call.ref ?? DEFAULT_GIT_REF,
+      directory: call.subfolder,
+    }
+  )
+}
+
+function isInstalledFor(
+  call: RemoteModuleCall,
+  { Source, Version = '' }: InstalledModule,
+  registry: Hostname,
+): boolean {
+  // The client records the source in its full form.
+  const normalize = (source: string) =>
+    tryOrUndefined(() => JSON.stringify(parseModuleSource(source, registry))) ?? source
+  if (normalize(Source).toLowerCase() !== normalize(call.source).toLowerCase()) return false
+  const version = parseModuleVersion(Version)
+  return (
+    call.version === undefined ||
+    (!!version && satisfiesConstraint(version, parseModuleVersionConstraint(call.version)))
+  )
+}
+
+function fulfills({ source, version: text, platform }: InstalledProvider, requirement: InitRequirement): boolean {
+  const version = parseVersion(text)
+  if (source !== requirement.address || platform !== CURRENT_PLATFORM || version === undefined) return false
+  return requirement.version === '' || satisfiesConstraint(version, parseVersionConstraint(requirement.version))
+}
+
+/** With `-upgrade`, the reader keeps the lock file out of `locked`. */
+function listProviders({ providers, locked }: InitRequirements): InitRequirement[] {
+  const required = Map.groupBy(providers, ({ source }) => formatProviderAddress(source))
+  const entries = new Map(locked.map((entry) => [formatProviderAddress(entry.address), entry]))
+  return [...new Set([...required.keys(), ...entries.keys()])].flatMap((address) => {
+    const uses = required.get(address) ?? []
+    const limiting = uses.filter(({ constraint }) => constraint !== undefined)
+    const text = [...new Set(limiting.map(({ constraint }) => constraint))].join(', ')
+    const constraint = tryOrUndefined(() => parseVersionConstraint(text))
+    // OpenTofu keeps the versions that Terraform locked for HashiCorp's providers, but not their hashes.
+    const terraformEntry = entries.get(
+      address.replace(`${DEFAULT_REGISTRIES.tofu}/hashicorp/`, `${DEFAULT_REGISTRIES.terraform}/hashicorp/`),
+    )
+    const entry = entries.get(address) ?? (terraformEntry && { ...terraformEntry, hashes: [] })
+    const requirement = { address, platform: CURRENT_PLATFORM }
+    if (entry === undefined) {
+      const version = constraint === undefined ? '' : formatVersionConstraint(constraint)
+      return { ...requirement, version, ...formatLocations(limiting.length > 0 ? limiting : uses) }
+    }
+    // The client itself explains a lock file that is outdated.
+    if (constraint !== undefined && !satisfiesConstraint(entry.version, constraint)) return []
+    // A `zh:` hash comes with those of all other platforms.
+    const hashes = entry.hashes.some((hash) => hash.startsWith('zh:')) ? [] : entry.hashes
+    return { ...requirement, version: entry.version, hashes, ...formatLocations([entry]) }
+  })
+}
+
+function formatLocations(all: readonly FileAndLine[]): Pick<InitRequirement, 'places'> {
+  return { places: [...new Set(all.map(({ file, line }) => `${file}:${line}`))].slice(0, MAX_LOCATIONS) }
+}

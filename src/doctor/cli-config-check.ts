@@ -1,0 +1,113 @@
+import { readFile, stat } from 'node:fs/promises'
+import { basename, resolve } from 'node:path'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
+import { FileFault } from '../terraform/hcl/file-fault.ts'
+import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
+import { checkClientCredentials, findRoutesToMirror } from './access/client-credentials.ts'
+import { stripUrlCredentials } from './access/url-credentials.ts'
+import type { LoadedCliConfigFile } from './cli-config-file.ts'
+import { checkCliConfigDirectories } from './client-directories.ts'
+import { checkHostBlocks } from './client-hosts.ts'
+import { checkProviderInstallationBlock } from './client-installation.ts'
+import type { DoctorContext } from './doctor-context.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { probeMirrorUrl } from './mirror-probe.ts'
+import { findOwnerIfUnreadable } from './other-user.ts'
+
+const report = createFindingFactory('client file')
+
+/** Checks that a CLI configuration, as Terraform and OpenTofu read it, points to this mirror. */
+export async function checkCliConfigFile(
+  cliConfig: LoadedCliConfigFile | DoctorFinding,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
+  if ('verdict' in cliConfig) return [cliConfig]
+  const { path, settings, formatLocation, context } = cliConfig
+  const [installation, hosts] = [checkProviderInstallationBlock(cliConfig), checkHostBlocks(cliConfig)]
+  const mirrors = [...new Map([...installation.mirrors, ...hosts.mirrors].map((url) => [url.href, url])).values()]
+  const probes = await Promise.all(
+    mirrors.map((url) => probeMirrorUrl(url, `client file: ${url.host}`, context, signal)),
+  )
+  const rules = [
+    ...(await checkPermissions(cliConfig)),
+    ...settings.faults.map(({ line, message }) =>
+      report.problem(`${formatLocation(line)}: ${message}`, 'Correct it: clients ignore this part.'),
+    ),
+    ...(await checkCliConfigDirectories(cliConfig)),
+    ...installation.findings,
+    ...hosts.findings,
+    ...checkClientCredentials(cliConfig),
+  ]
+  const noMirrorProblem = report.problem(
+    `${path} does not point to a mirror`,
+    'To get a configuration that does, run: terramirror client-config.',
+  )
+  const pointsToMirror = mirrors.length > 0
+  const all = [
+    ...rules,
+    ...(pointsToMirror ? [] : [noMirrorProblem]),
+    ...checkMirrorUrls(context, mirrors.map(stripUrlCredentials)),
+    ...probes.flatMap(({ findings }) => findings),
+  ]
+  return rules.length === 0 && pointsToMirror ? [report.ok(`clients accept ${path}`), ...all] : all
+}
+
+/** Reads a CLI configuration. Returns a finding if clients cannot use it. */
+export async function loadCliConfigFile(
+  path: string,
+  cwd: string,
+  context: DoctorContext,
+): Promise<LoadedCliConfigFile | DoctorFinding> {
+  const file = resolve(cwd, path)
+  const formatLocation = (line: number | undefined) => (line === undefined ? path : `${path}:${line}`)
+  const user = await findOwnerIfUnreadable(file)
+  if (user !== undefined) return report.inaccessible(path, user)
+  const ignored = 'Clients report an error, ignore the whole file and contact the registries directly.'
+  try {
+    const decoded = tryDecodeTextFile(await readFile(file))
+    if ('problem' in decoded) return report.problem(`${path} ${decoded.problem}`, ignored)
+    if (decoded.hasByteOrderMark) {
+      const text = `${formatLocation(1)}: the file begins with a byte order mark (BOM), which clients reject`
+      return report.problem(text, `Save it as UTF-8 without BOM. ${ignored}`)
+    }
+    const client = /tofu/i.test(basename(file)) ? 'tofu' : 'terraform'
+    const settings = parseCliConfig(decoded.text, client)
+    return { path, absolutePath: file, settings, formatLocation, registry: TERRAFORM_CLIS[client].registry, context }
+  } catch (error) {
+    if (error instanceof FileFault) {
+      return report.problem(
+        `${formatLocation(error.line)}: ${error.message}`,
+        `${ignored} To get a valid one, run: terramirror client-config.`,
+      )
+    }
+    const reason = getErrnoCode(error)
+    if (reason === undefined) throw error
+    return report.problem(
+      `${path} cannot be read: ${reason}`,
+      'Without this file, clients silently contact the registries directly.',
+    )
+  }
+}
+
+/** Warns if other users can read a file that contains a token. */
+async function checkPermissions(cliConfig: LoadedCliConfigFile): Promise<DoctorFinding[]> {
+  const { settings, absolutePath: file } = cliConfig
+  const isInUrl = findRoutesToMirror(cliConfig).some(({ token, location }) => token?.source === location)
+  const { mode } = await stat(file)
+  if ((mode & 0o077) === 0 || !(isInUrl || settings.credentials.some(({ token }) => token))) return []
+  return [report.warning(`${file} contains a token, and other users can read it`, `chmod 0600 ${file}`)]
+}
+
+/** Warns about mirror URLs that differ from this mirror's base URL. */
+function checkMirrorUrls({ baseUrl }: DoctorContext, mirrors: readonly URL[]): DoctorFinding[] {
+  if (baseUrl === undefined) return []
+  const others = mirrors.filter(({ href }) => href !== baseUrl.href)
+  return others.map(({ href }) =>
+    report.warning(
+      `it points to ${href}, but the base URL of this mirror is ${baseUrl.href}`,
+      'Correct the URL, unless both addresses lead to the same mirror.',
+    ),
+  )
+}

@@ -1,0 +1,192 @@
+import { existsSync } from 'node:fs'
+import { access } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fallbackIfMissing } from '../base/files/storage-error.ts'
+import { silentLog } from '../base/log.ts'
+import type { MirrorChoice } from '../client/commands/mirror-options.ts'
+import { CommandError } from '../command-line/command-error.ts'
+import { listConfigFiles } from '../config/config-file.ts'
+import type { LoadConfigOptions } from '../config/load.ts'
+import type { Config } from '../config/schema.ts'
+import { asCanonicalProviderAddress } from '../terraform/protocol/provider-address.ts'
+import { createAccessChecks } from './access/access-checks.ts'
+import { findRoutesToMirror } from './access/client-credentials.ts'
+import { readTokenFromFileOrEnv } from './access/client-token.ts'
+import { redactUrlsInFinding } from './access/url-credentials.ts'
+import { checkAdminListener } from './admin-listener.ts'
+import { checkBaseUrl, findClientFacingUrl } from './base-url.ts'
+import { checkConfiguredCertificate } from './certificate.ts'
+import { type DoctorCheck, runDoctorChecks } from './check.ts'
+import { checkCliConfigFile, loadCliConfigFile } from './cli-config-check.ts'
+import { loadAndCheckConfig } from './configuration.ts'
+import { checkDataAndStateDirectories } from './directories.ts'
+import type { DoctorContext } from './doctor-context.ts'
+import { checkMirrorUsedByExec } from './exec-mirror.ts'
+import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { checkGitClient } from './git-client.ts'
+import { checkDataDirLock, readDataDirLockState } from './lock.ts'
+import { createOriginChecks } from './origins.ts'
+import { findOwnerIfUnreadable } from './other-user.ts'
+import { checkParentMirror } from './parent.ts'
+import { checkUpstreamProxy } from './proxy.ts'
+import { checkPublicListener } from './public-listener.ts'
+import { checkSecretFilePermissions } from './secret-files.ts'
+import { checkSeedImport } from './seed.ts'
+import { checkServedCertificate } from './served-certificate.ts'
+import { checkDiskSpace } from './space.ts'
+
+const CHECK_TIMEOUT_MS = 30_000
+
+export interface DiagnosticsOptions extends Pick<LoadConfigOptions, 'file' | 'set' | 'cwd' | 'env'> {
+  /** A CLI configuration of a client. */
+  readonly clientFile?: string | undefined
+  /** A file with a token or a JWT; default: the token of `TERRAMIRROR_TOKEN`. */
+  readonly tokenFile?: string | undefined
+  /** Where clients reach the mirror, ending with `/`; default `publicUrl`. */
+  readonly baseUrl?: URL | undefined
+  /** No origin is contacted. */
+  readonly isOffline: boolean
+  /** `HOST/NAMESPACE/TYPE`, to request from their origins and from the mirror. */
+  readonly providers: readonly string[]
+  /** Finds the mirror of `exec`. With `isRequested`, only that mirror is checked, even on a server. */
+  readonly exec?: { readonly choose: () => Promise<MirrorChoice>; readonly isRequested: boolean }
+  /** Defaults to the system clock. */
+  readonly now?: () => Date
+  /** The timeout of each check. Defaults to 30 seconds. */
+  readonly timeoutMs?: number
+}
+
+/** Examines the mirror in this directory, or else the one that `exec` would use. Findings come in a fixed order. */
+export async function runDiagnostics(options: DiagnosticsOptions): Promise<readonly DoctorFinding[]> {
+  const { exec, providers } = options
+  const isExecOnly = exec?.isRequested || (await isOnlyExecHere(options))
+  const choice = isExecOnly || (await hasForeignConfig(options)) ? await exec?.choose().catch(toFinding) : undefined
+  if (choice === undefined) return await diagnoseMirror(options)
+  if ('verdict' in choice) return [...(isExecOnly ? [] : await diagnoseMirror(options)), choice]
+  const check: DoctorCheck = { name: 'mirror', run: (signal) => checkMirrorUsedByExec(choice, providers, signal) }
+  const findings = (await runDoctorChecks([check], options.timeoutMs ?? CHECK_TIMEOUT_MS)).map(redactUrlsInFinding)
+  // If no team mirror is configured, this may be a server before its first start.
+  if (!isExecOnly || (choice.kind === 'builtIn' && choice.isImplied))
+    return [...(await diagnoseMirror(options)), ...findings]
+  return [
+    createFindingFactory('configuration').skipped(
+      'only what exec would use is checked; to check a server, pass only --config FILE',
+    ),
+    ...findings,
+  ]
+}
+
+/** An invalid URL becomes a finding, so that `--json` still prints a result. */
+function toFinding(error: unknown): DoctorFinding {
+  if (!(error instanceof CommandError)) throw error
+  return createFindingFactory('mirror').problem(error.message, 'Correct that URL, or remove it.')
+}
+
+/** True if no mirror is configured or has run here, and the user asks about no other URL or file. */
+async function isOnlyExecHere(options: DiagnosticsOptions): Promise<boolean> {
+  if (isConfigured(options) || (options.clientFile ?? options.baseUrl) !== undefined) return false
+  const { config } = await loadAndCheckConfig(options)
+  if (config === undefined) return true
+  // Many projects have a directory named `data`. One that this user cannot open may be a mirror's.
+  return (
+    (await fallbackIfMissing(access(join(config.dataDir, 'format')), 'missing').catch(() => 'closed')) === 'missing'
+  )
+}
+
+/** True if the `config.yaml` that happens to be here is invalid. It may belong to another program. */
+async function hasForeignConfig(options: DiagnosticsOptions): Promise<boolean> {
+  return options.file === undefined && isConfigured(options) && (await loadAndCheckConfig(options)).config === undefined
+}
+
+function isConfigured({ file, set, cwd }: DiagnosticsOptions): boolean {
+  return file !== undefined || set.length > 0 || listConfigFiles(cwd).length > 0
+}
+
+/**
+ * Checks a mirror's configuration, directories, certificate, ports and origins, and what clients see. The mirror need
+ * not be running, and nothing is changed. If the configuration is invalid, only that is reported.
+ */
+async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly DoctorFinding[]> {
+  const { file, set, cwd, env, providers } = options
+  const { config, findings } = await loadAndCheckConfig({ file, set, cwd, env })
+  if (config === undefined) return findings
+  const lock = await readDataDirLockState(config.dataDir)
+  const url = options.baseUrl?.href ?? config.publicUrl
+  const context: DoctorContext = {
+    config,
+    env,
+    providers,
+    isOffline: options.isOffline,
+    baseUrl: url === undefined ? undefined : new URL(url),
+    isRunning: lock.kind === 'running',
+    otherUser: await findOwnerIfUnreadable(config.stateDir),
+    now: options.now ?? (() => new Date()),
+    log: silentLog(),
+  }
+  const run = async (checks: readonly DoctorCheck[]) =>
+    (await runDoctorChecks(checks, options.timeoutMs ?? CHECK_TIMEOUT_MS)).map(redactUrlsInFinding)
+  const clientChecks = await createClientChecks(options, context)
+  if (isOnClient(options, config)) {
+    const text = 'there is no mirror in this directory, so only the client is checked; --config FILE adds the mirror'
+    return [createFindingFactory('configuration').skipped(text), ...(await run(clientChecks))]
+  }
+  const checks: readonly DoctorCheck[] = [
+    { name: 'secret files', run: () => checkSecretFilePermissions(context, file, cwd) },
+    { name: 'folders', run: () => checkDataAndStateDirectories(context) },
+    { name: 'space', run: () => checkDiskSpace(config) },
+    { name: 'seed', run: (signal) => checkSeedImport(context, signal) },
+    { name: 'lock', run: async () => [checkDataDirLock(lock, context)] },
+    { name: 'listener', run: (signal) => checkPublicListener(context, signal) },
+    { name: 'admin API', run: (signal) => checkAdminListener(context, signal) },
+    { name: 'certificate', run: () => checkConfiguredCertificate(context) },
+    { name: 'served certificate', run: (signal) => checkServedCertificate(context, signal) },
+    { name: 'proxy', run: (signal) => checkUpstreamProxy(context, signal) },
+    ...(Object.keys(config.git).length === 0
+      ? []
+      : [{ name: 'git', run: (signal: AbortSignal) => checkGitClient(context, signal) }]),
+    ...createBucketChecks(context),
+    ...createOriginChecks(context),
+    ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => checkParentMirror(context, signal) }] : []),
+    ...clientChecks,
+  ]
+  return [...findings, ...(await run(checks))]
+}
+
+/** True if the user asks about a client, and nothing here belongs to a mirror. */
+function isOnClient(options: DiagnosticsOptions, { dataDir }: Config): boolean {
+  const { clientFile, tokenFile, baseUrl } = options
+  return !isConfigured(options) && !existsSync(dataDir) && (clientFile ?? tokenFile ?? baseUrl) !== undefined
+}
+
+/** The checks of what clients get with their credentials. */
+async function createClientChecks(options: DiagnosticsOptions, context: DoctorContext): Promise<DoctorCheck[]> {
+  const { clientFile, tokenFile, cwd, env } = options
+  const token = await readTokenFromFileOrEnv(tokenFile, cwd, env)
+  const client = clientFile === undefined ? undefined : await loadCliConfigFile(clientFile, cwd, context)
+  const inputs = {
+    given: token && 'value' in token ? token : undefined,
+    routes: client && 'settings' in client ? findRoutesToMirror(client) : [],
+    clientUrl: findClientFacingUrl(context),
+  }
+  return [
+    { name: 'base URL', run: (signal) => checkBaseUrl(inputs, context, signal) },
+    { name: 'client file', run: async (signal) => (client ? checkCliConfigFile(client, signal) : []) },
+    ...createAccessChecks(inputs, context),
+    { name: 'token', run: async () => (token && 'verdict' in token ? [token] : []) },
+  ]
+}
+
+/** Without a bucket, the S3 client is not even loaded. */
+function createBucketChecks(context: DoctorContext): DoctorCheck[] {
+  const { shared } = context.config
+  if (shared === undefined) return []
+  return [
+    { name: 'bucket', run: async (signal) => (await import('./bucket.ts')).checkBucketAccess(shared, context, signal) },
+  ]
+}
+
+/** True for `HOST/NAMESPACE/TYPE`, the form that `--provider` accepts. */
+export function isFullProviderAddress(text: string): boolean {
+  const [hostname = '', namespace = '', type = '', ...rest] = text.split('/')
+  return rest.length === 0 && asCanonicalProviderAddress({ hostname, namespace, type }) !== undefined
+}

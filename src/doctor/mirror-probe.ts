@@ -1,0 +1,210 @@
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { gunzipSync } from 'node:zlib'
+import { getErrorMessage, tryOrUndefined } from '../base/errors.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
+import { type JsonObject, parseJsonObject } from '../base/json.ts'
+import { parseCertificates } from '../base/net/ca-certificates.ts'
+import { getUnbracketedHostname } from '../base/net/host-port.ts'
+import { getTrustDirectory } from '../base/tls/tls-identity.ts'
+import { stripUrlCredentials, toBasicAuthHeader } from './access/url-credentials.ts'
+import type { DoctorContext } from './doctor-context.ts'
+import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { checkCertificateChain } from './go-certificate.ts'
+import { readGoRootCertificates } from './go-roots.ts'
+import { createProbeCredentials, type ProbeResponse, sendProbeRequest } from './probe-request.ts'
+
+export interface MirrorProbeResult {
+  readonly findings: readonly DoctorFinding[]
+  /** A Terramirror responds there, so further checks can use it. */
+  readonly isMirror: boolean
+}
+
+/** Checks that a mirror responds at a base URL, and that clients on this machine would trust its certificate. */
+export async function probeMirrorUrl(
+  url: URL,
+  name: string,
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<MirrorProbeResult> {
+  const report = createFindingFactory(name)
+  const baseUrl = stripUrlCredentials(url)
+  if (baseUrl.protocol === 'http:') {
+    const text = `${baseUrl.href} is plain http, which clients reject for a network mirror`
+    return {
+      findings: [report.problem(text, 'Use the https address of the TLS proxy, or set listen.tls to auto.')],
+      isMirror: false,
+    }
+  }
+  let response: ProbeResponse
+  try {
+    response = await requestHealth(url, context, signal)
+  } catch (error) {
+    return { findings: [describeConnectionFailure(error, baseUrl, report)], isMirror: false }
+  }
+  const trust = await checkTrust(baseUrl, response, context, createFindingFactory(`${name}: certificate`))
+  const fault = describeResponse(response, baseUrl, report)
+  if (fault !== undefined && !(await isBehindGateway(response, baseUrl, signal)))
+    return { findings: [...trust, fault], isMirror: false }
+  return { findings: [...trust, report.ok(`the mirror responds at ${baseUrl.href}`)], isMirror: true }
+}
+
+/** The mirror responds without credentials, but a reverse proxy may require the credentials in the URL. */
+async function requestHealth(url: URL, context: DoctorContext, signal: AbortSignal): Promise<ProbeResponse> {
+  const health = new URL('healthz', stripUrlCredentials(url))
+  const response = await sendProbeRequest(health, {}, signal)
+  if (response.status === 200 || url.username + url.password === '') return response
+  return sendProbeRequest(
+    health,
+    { login: await createProbeCredentials(toBasicAuthHeader(url), context) },
+    signal,
+  ).catch(() => response)
+}
+
+/**
+ * A gateway may return 404 for `/healthz`, and forward only the paths that clients use. The error response at one of
+ * those paths then identifies the mirror.
+ */
+async function isBehindGateway(health: ProbeResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
+  if (health.status !== 404 || parseErrorResponse(health).code !== undefined) return false
+  const response = await sendProbeRequest(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
+  return (
+    response !== undefined &&
+    ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(parseErrorResponse(response).code ?? '')
+  )
+}
+
+function describeConnectionFailure(
+  error: unknown,
+  { href, hostname, port }: URL,
+  report: FindingFactory,
+): DoctorFinding {
+  const code = getErrnoCode(error) ?? getErrorMessage(error)
+  if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
+    return report.problem(
+      `${href} speaks plain http, and clients need https`,
+      'Set listen.tls to auto, or point clients to the address of the TLS proxy.',
+    )
+  }
+  if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') {
+    return report.problem(
+      `the name ${hostname} cannot be resolved (${code})`,
+      'Add it to the DNS server that clients use, or correct publicUrl or --base-url.',
+    )
+  }
+  if (code === 'ECONNREFUSED') {
+    return report.problem(
+      `nothing listens at ${hostname} port ${port || 443}`,
+      'Start the mirror or its proxy. For clients on other machines, set listen.host to 0.0.0.0.',
+    )
+  }
+  return report.problem(
+    `${href} does not respond: ${code}`,
+    'If there is a firewall or load balancer in between, see its log.',
+  )
+}
+
+async function checkTrust(
+  baseUrl: URL,
+  { chain }: ProbeResponse,
+  context: DoctorContext,
+  report: FindingFactory,
+): Promise<readonly DoctorFinding[]> {
+  const { config, env, now } = context
+  const { certificates, problem } = await readGoRootCertificates(env)
+  const caCertificates = parseCertificates(await readMirrorCa(baseUrl, context))
+  // Ignore our CA if the certificate belongs to another mirror.
+  const own = caCertificates.filter((each) => chain.some((shown) => shown.checkIssued(each)))
+  const name = getUnbracketedHostname(baseUrl)
+  const bundle = join(getTrustDirectory(config), 'ca-bundle.pem')
+  const setting =
+    own.length > 0 && existsSync(bundle)
+      ? `export SSL_CERT_FILE=${bundle}`
+      : 'set SSL_CERT_FILE to a file that contains it and the public roots'
+  const trustRemedy = `Configure clients to trust it (see docs/client-configuration.md). For this shell: ${setting}.`
+  const requirements = {
+    names: [name],
+    roots: certificates,
+    now: now(),
+    trustRemedy,
+    nameRemedy: `Set publicUrl or listen.tls: { auto: true, names: [${name}] }; with your own certificate, reissue it with this name.`,
+  }
+  const findings = await checkCertificateChain([...chain, ...own], requirements, report)
+  if (problem !== undefined) findings.push(report.problem(problem, 'Set the variable to a PEM file, or unset it.'))
+  return findings.length > 0 ? findings : [report.ok('clients on this machine accept it')]
+}
+
+/** The mirror's CA in PEM, from its file. If this user cannot read that file, fetches the CA from the mirror. */
+async function readMirrorCa(baseUrl: URL, { config, otherUser }: DoctorContext): Promise<string> {
+  const request = () => sendProbeRequest(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
+  const response = otherUser === undefined ? undefined : await request().catch(() => undefined)
+  if (response !== undefined) return decode(response)
+  return readFile(join(config.stateDir, 'tls', 'ca.pem'), 'utf8').catch(() => '')
+}
+
+function describeResponse(
+  response: ProbeResponse,
+  { href, pathname }: URL,
+  report: FindingFactory,
+): DoctorFinding | undefined {
+  const { status, headers } = response
+  if (isHealthyResponse(response)) return undefined
+  if (status >= 300 && status < 400) {
+    return report.problem(
+      `${href} redirects to ${redactLocation(headers.location)}`,
+      'Point clients directly to that address, or remove the redirect from the proxy.',
+    )
+  }
+  if (headers['x-request-id'] !== undefined && parseErrorResponse(response).code === 'ROUTE_NOT_FOUND') {
+    return report.problem(
+      `the mirror receives ${pathname} as part of each path, and returns 404`,
+      `Configure the proxy to remove ${pathname} before it forwards a request.`,
+    )
+  }
+  if (parseErrorResponse(response).code === 'UNAUTHORIZED') {
+    return report.problem(
+      `${href} is the mirror's admin port`,
+      'Use its port for clients (listen.port, 8443 by default).',
+    )
+  }
+  if (status === 401 || status === 403) {
+    return report.problem(
+      `${href} returns ${status}: a proxy in front of the mirror requires credentials or denies access`,
+      'See docs/client-configuration.md about credentials: clients request archives without a token.',
+    )
+  }
+  const kind = headers['content-type'] ?? 'no media type'
+  return report.problem(
+    `${href}healthz returned status ${status} (${kind}), which did not come from this mirror`,
+    'Check the base URL and its path, and that the proxy forwards to the mirror.',
+  )
+}
+
+/** Whether this is what a mirror returns at `/healthz`. */
+export function isHealthyResponse(response: ProbeResponse): boolean {
+  return response.status === 200 && parseProbeResponseJson(response)?.status === 'ok'
+}
+
+/** Undoes gzip, as clients do. */
+function decode({ headers, body }: ProbeResponse): string {
+  return tryOrUndefined(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
+}
+
+/** Undefined if the body is not a JSON object. */
+export function parseProbeResponseJson(response: ProbeResponse): JsonObject | undefined {
+  return parseJsonObject(decode(response))
+}
+
+/** `code` is set only if the error response comes from the mirror. */
+export function parseErrorResponse(response: ProbeResponse): { code: string | undefined; text: string } {
+  const { code, error } = parseProbeResponseJson(response) ?? {}
+  return {
+    code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,
+    text: typeof error === 'string' ? error.slice(0, 300) : (response.headers['content-type'] ?? 'no body'),
+  }
+}
+
+function redactLocation(location: string | undefined): string {
+  return (location ?? 'nowhere').replace(/[?#].*$/s, '').replace(/\/\/[^/@]*@/, '//')
+}

@@ -1,0 +1,169 @@
+import type { OpenAPIHono } from '@hono/zod-openapi'
+import type { z } from 'zod'
+import { ExplainQuery, ExplainResult } from '../../admin-api/explain.ts'
+import {
+  CachedModulePage,
+  CachedPackagePage,
+  MirrorStatistics,
+  ModuleListQuery,
+  type OriginState,
+  OriginStateList,
+  PackageListQuery,
+  StatisticsQuery,
+} from '../../admin-api/inventory.ts'
+import { HiddenItemsQuery, type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/policy.ts'
+import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import type { ListPage } from '../cache/list-page.ts'
+import type { CacheListingQuery } from '../operations/cache-listing.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { splitVersionFromAddress } from './named-item.ts'
+import type { AdminOperations } from './operations.ts'
+import { toPageRequest, toPageResponse } from './paging.ts'
+import {
+  asMutable,
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
+
+const tags = ['stock']
+
+const packages = defineAdminRoute({
+  method: 'get',
+  path: '/packages',
+  operationId: 'listPackages',
+  summary: 'The cached archives of providers, by name.',
+  tags,
+  request: { query: PackageListQuery },
+  responses: { 200: defineJsonResponse(CachedPackagePage, 'A page of packages.'), default: ERROR_RESPONSE_SPEC },
+})
+
+const modules = defineAdminRoute({
+  method: 'get',
+  path: '/modules',
+  operationId: 'listModules',
+  summary: 'The cached versions of modules, by name.',
+  tags,
+  request: { query: ModuleListQuery },
+  responses: { 200: defineJsonResponse(CachedModulePage, 'A page of modules.'), default: ERROR_RESPONSE_SPEC },
+})
+
+const lists = { provider: packages, module: modules } satisfies Record<ItemKind, object>
+
+const statistics = defineAdminRoute({
+  method: 'get',
+  path: '/stats',
+  operationId: 'showStatistics',
+  summary: 'Cache size, usage, and the traffic saved.',
+  tags,
+  request: { query: StatisticsQuery },
+  responses: { 200: defineJsonResponse(MirrorStatistics, 'The statistics.'), default: ERROR_RESPONSE_SPEC },
+})
+
+const origins = defineAdminRoute({
+  method: 'get',
+  path: '/origins',
+  operationId: 'listOrigins',
+  summary: 'The configured origins, and their health.',
+  tags,
+  request: { query: emptyQuerySchema },
+  responses: { 200: defineJsonResponse(OriginStateList, 'All origins.'), default: ERROR_RESPONSE_SPEC },
+})
+
+const explain = defineAdminRoute({
+  method: 'get',
+  path: '/explain',
+  operationId: 'explain',
+  summary: 'Explains whether and why clients can use a provider, module or git repository. Contacts no origin.',
+  tags,
+  request: { query: ExplainQuery },
+  responses: { 200: defineJsonResponse(ExplainResult, 'The findings.'), default: ERROR_RESPONSE_SPEC },
+})
+
+const hidden = defineAdminRoute({
+  method: 'get',
+  path: '/policy',
+  operationId: 'listHidden',
+  summary: 'Lists the recently requested items that a policy hides, or would hide.',
+  tags,
+  request: { query: HiddenItemsQuery },
+  responses: { 200: defineJsonResponse(PolicyHiddenItemPage, 'A page of items.'), default: ERROR_RESPONSE_SPEC },
+})
+
+type ListQuery = z.output<typeof PackageListQuery | typeof ModuleListQuery>
+type Parts = Pick<
+  AdminOperations,
+  'replica' | 'fleet' | 'cacheListing' | 'withPublished' | 'statistics' | 'origins' | 'explain' | 'policy'
+>
+
+/** What is cached, and why: `/packages`, `/modules`, `/stats`, `/origins`, `/explain`, `/policy`. */
+export function createInventoryRoutes(parts: Parts): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
+  const scope = parts.replica === undefined ? {} : { replica: parts.replica }
+  const fleetFor = (query: z.output<typeof StatisticsQuery>) => (query.scope === 'fleet' ? parts.fleet : undefined)
+  const list = async (kind: ItemKind, query: ListQuery, signal: AbortSignal) => {
+    const selection = toListingQuery(lowercaseFilters(kind, query))
+    const shared = await fleetFor(query)?.list(kind, selection, signal)
+    const cached: ListPage<{ item: string }> =
+      shared ?? (await parts.cacheListing[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
+    const details = query.details === 'true'
+    const all =
+      query.published === 'true' ? await parts.withPublished(cached, { ...selection, kind, details }) : undefined
+    return {
+      ...toPageResponse(all ?? cached),
+      ...(shared === undefined ? scope : { indexedAt: shared.indexedAt }),
+      ...(all && { uncached: all.uncached }),
+      ...(all?.warnings.length && { warnings: all.warnings }),
+    }
+  }
+  routes.openapi(lists.provider, async (context) => {
+    const page = await list('provider', context.req.valid('query'), context.req.raw.signal)
+    return context.json(page as z.infer<typeof CachedPackagePage>, 200)
+  })
+  routes.openapi(lists.module, async (context) => {
+    const page = await list('module', context.req.valid('query'), context.req.raw.signal)
+    return context.json(page as z.infer<typeof CachedModulePage>, 200)
+  })
+  routes.openapi(statistics, async (context) => {
+    const fleet = await fleetFor(context.req.valid('query'))?.statistics(context.req.raw.signal)
+    const own = asMutable<Omit<MirrorStatistics, 'replica'>>(await parts.statistics.read())
+    return context.json({ ...own, ...scope, ...(fleet && { fleet }) }, 200)
+  })
+  routes.openapi(origins, async (context) => {
+    return context.json({ items: asMutable<OriginState[]>(await parts.origins.list()), next: null }, 200)
+  })
+  routes.openapi(explain, async (context) => {
+    const { address, version, policy } = splitVersionFromAddress(context.req.valid('query'))
+    return context.json(asMutable<ExplainResult>(await parts.explain.explain(address, version, policy)), 200)
+  })
+  routes.openapi(hidden, async (context) => {
+    const { policy, days, ...page } = context.req.valid('query')
+    return context.json(
+      toPageResponse<PolicyHiddenItem>(await parts.policy.listHidden({ policy, days, ...toPageRequest(page) })),
+      200,
+    )
+  })
+  return routes
+}
+
+/** Hosts and the addresses of providers are not case-sensitive, and are stored in lowercase. */
+function lowercaseFilters(kind: ItemKind, query: ListQuery): ListQuery {
+  const { origin, namespace, type } = query
+  const provider = kind === 'provider' && { namespace: namespace?.toLowerCase(), type: type?.toLowerCase() }
+  return { ...query, origin: origin?.toLowerCase(), ...provider }
+}
+
+/** Omits the filters that are not set. */
+function toListingQuery({
+  scope: _scope,
+  published: _published,
+  details: _details,
+  cursor,
+  limit,
+  ...filters
+}: ListQuery): CacheListingQuery {
+  const given = Object.entries(filters).filter(([, value]) => value !== undefined)
+  return { ...toPageRequest({ cursor, limit }), ...Object.fromEntries(given) }
+}

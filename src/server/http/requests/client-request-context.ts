@@ -1,0 +1,43 @@
+import type { IncomingMessage } from 'node:http'
+import type { Context } from 'hono'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { HOPS_HEADER, parseHopsHeader } from '../../../terraform/protocol/hops.ts'
+import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
+import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
+import type { RequestContext } from '../../mirror/request-context.ts'
+import type { HonoNodeEnv } from './exchange.ts'
+
+/** Clients have no timeout for a module archive, so this is the longest that fetching one may take. */
+const MODULE_ARCHIVE_TIMEOUT_MS = 15 * 60_000
+
+/**
+ * The deadline and hops of a client's request.
+ * @throws MirrorError `MIRROR_LOOP` if the request has passed through this mirror before
+ */
+export function createClientRequestContext(context: Context<HonoNodeEnv>, instanceId: string): RequestContext {
+  const hops = parseHopsHeader(context.req.header(HOPS_HEADER))
+  const isProbe = context.req.header(PROBE_HEADER) !== undefined
+  if (!hops.includes(instanceId)) return { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, isProbe }
+  throw new MirrorError(
+    'MIRROR_LOOP',
+    `the mirrors form a loop: ${[...hops, instanceId].join(' -> ')}; correct the origins of one of them`,
+    { hops },
+  )
+}
+
+/** Like `createClientRequestContext`, with the longer deadline for a module archive. */
+export function createModuleArchiveContext(context: Context<HonoNodeEnv>, instanceId: string): RequestContext {
+  return { ...createClientRequestContext(context, instanceId), deadline: createDeadline(MODULE_ARCHIVE_TIMEOUT_MS) }
+}
+
+/** Runs work that may take minutes, with the connection's idle timeout disabled. */
+export async function withoutIdleTimeout<T>({ socket }: IncomingMessage, work: () => Promise<T>): Promise<T> {
+  const limitMs = socket.timeout ?? 0
+  socket.setTimeout(0)
+  try {
+    return await work()
+  } finally {
+    socket.setTimeout(limitMs)
+  }
+}

@@ -1,0 +1,159 @@
+import type { IncomingMessage } from 'node:http'
+import { ACCESS_DENIED_CODES, isMirrorError } from '../../../base/errors.ts'
+import { type Log, writeRawLogLine } from '../../../base/log.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
+import type { CacheOutcome } from '../../mirror/request-context.ts'
+import type { HttpExchange } from './exchange.ts'
+
+export interface FinishedRequest {
+  readonly incoming: IncomingMessage
+  /** 0 if no status was sent. */
+  readonly status: number
+  /** Whether the whole response was sent. */
+  readonly complete: boolean
+}
+
+/** Describes a cached response that is sent repeatedly. */
+export interface FastPathResponseInfo {
+  readonly route: string
+  readonly fields: Readonly<Record<string, string>>
+  readonly status: 200 | 304
+  readonly outcome: CacheOutcome
+  readonly bytes: number
+}
+
+/** Logs and counts one GET that was served from a fast path. */
+export type FastPathHitRecorder = (requestId: string, client: string | undefined) => void
+
+/** Receives requests for the history that operators see. Methods never throw. */
+export interface RequestHistory {
+  ended(exchange: HttpExchange, ending: FinishedRequest): void
+  /**
+   * Returns a callback for each client that gets a repeated response. It is called at least once between two readings
+   * of the metrics.
+   */
+  repeated(response: FastPathResponseInfo): ((client: string | undefined) => void) | undefined
+}
+
+/** The maximum number of requests that are counted locally before they are flushed to the metrics. */
+const MAX_UNFLUSHED = 1_000
+
+/** Records every request, with one line in the log and one count in the metrics. */
+export class RequestRecorder {
+  readonly #log: Log
+  readonly #clients: Metrics['clients']
+  readonly #access: Metrics['access']
+  readonly #history: RequestHistory | undefined
+  /** Each function adds its local count to the metrics. */
+  readonly #pendingFlushes = new Set<() => void>()
+
+  constructor({ log, metrics, history }: { log: Log; metrics: Metrics; history?: RequestHistory }) {
+    this.#history = history
+    this.#log = log
+    this.#clients = metrics.clients
+    this.#access = metrics.access
+    metrics.onRead(() => {
+      for (const flush of this.#pendingFlushes) flush()
+    })
+  }
+
+  end(exchange: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
+    const { route, fields, sentBytes, outcome, staleForMs, error } = exchange
+    const { provider } = fields
+    const seconds = getRequestSeconds(exchange)
+    this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
+    if (isMirrorError(error) && error.is(...ACCESS_DENIED_CODES)) this.#access.denied(error.code)
+    this.#history?.ended(exchange, { incoming, status, complete })
+    logRequest(this.#log, exchange, { incoming, status, complete })
+  }
+
+  /**
+   * Prepares to record a response that will be sent many times. The log line is the same as that of `end`, but takes a
+   * tenth of the CPU time, because its constant parts are computed here.
+   */
+  repeated(response: FastPathResponseInfo): FastPathHitRecorder {
+    const { route, fields, status, outcome, bytes } = response
+    const fixedFields = JSON.stringify({
+      method: 'GET',
+      route,
+      ...fields,
+      status,
+      outcome,
+      bytes,
+      ms: 0,
+      msg: 'request',
+    })
+    const logged = this.#log.isLevelEnabled('info')
+    const record = this.#history?.repeated(response)
+    const recorded = new Set<string | undefined>()
+    let count = 0
+    const flush = (): void => {
+      this.#pendingFlushes.delete(flush)
+      // These requests take microseconds, so they all belong in the first bucket of the histogram.
+      this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
+      count = 0
+      recorded.clear()
+    }
+    return (requestId, client) => {
+      if (record !== undefined && !recorded.has(client)) {
+        recorded.add(client)
+        record(client)
+      }
+      count += 1
+      if (count === 1) this.#pendingFlushes.add(flush)
+      else if (count === MAX_UNFLUSHED) flush()
+      if (!logged) return
+      const clientField = client === undefined ? '' : `"client":"${client}",`
+      writeRawLogLine(
+        this.#log,
+        `{"level":"info","time":"${isoTime()}","requestId":"${requestId}",${clientField}${fixedFields.slice(1)}\n`,
+      )
+    }
+  }
+}
+
+/** How long a request has taken so far. */
+export function getRequestSeconds({ startedAt }: HttpExchange): number {
+  return (performance.now() - startedAt) / 1_000
+}
+
+/** Writes the one line of a request that has ended. */
+export function logRequest(log: Log, exchange: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
+  const { id, client, route, fields, sentBytes, outcome, error } = exchange
+  const line = {
+    requestId: id,
+    client,
+    method: incoming.method,
+    route,
+    // Requests that match no route are logged without their path, which may contain a token. The user agent helps to
+    // identify the client.
+    ...(route.startsWith('/') ? {} : { userAgent: incoming.headers['user-agent']?.slice(0, 120) }),
+    ...fields,
+    status,
+    ...(outcome === undefined ? {} : { outcome }),
+    bytes: sentBytes,
+    ms: Math.round(getRequestSeconds(exchange) * 1_000),
+    ...(complete ? {} : { aborted: true }),
+    ...(error === undefined ? {} : { err: error }),
+  }
+  log[chooseLogLevel(status, error)](line, 'request')
+}
+
+/** Bugs are errors, failures and rejections are warnings, the rest is information. */
+function chooseLogLevel(status: number, error: Error | undefined): 'info' | 'warn' | 'error' {
+  if (error !== undefined && !isMirrorError(error)) return 'error'
+  return status >= 400 || error !== undefined ? 'warn' : 'info'
+}
+
+let timeMs = 0
+let timeText = ''
+
+/** The current time, formatted once a millisecond. */
+function isoTime(): string {
+  const now = Date.now()
+  if (now !== timeMs) {
+    timeMs = now
+    timeText = new Date(now).toISOString()
+  }
+  return timeText
+}

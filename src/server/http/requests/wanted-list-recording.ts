@@ -1,0 +1,40 @@
+import { isMirrorError, isNotFoundError } from '../../../base/errors.ts'
+import { getTokenHolderName } from '../../../base/token-holder.ts'
+import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
+import type { WantedListTracker } from '../../operations/wanted/wanted.ts'
+import type { RequestHistory } from './request-recorder.ts'
+
+/**
+ * Wraps a history, so that it also adds to the wanted list the requests that a sealed mirror rejected and the misses
+ * that `exec` reported.
+ */
+export function withWantedListRecording(
+  history: RequestHistory,
+  wanted: WantedListTracker,
+  sources: UpstreamAvailability,
+): RequestHistory {
+  return {
+    ...history,
+    ended(exchange, ending) {
+      history.ended(exchange, ending)
+      const { error, fields, caller, client = '' } = exchange
+      if (!isMirrorError(error) || error.cause instanceof HiddenByPolicy || caller === undefined) return
+      const { provider, module, program, repository, constraint, version, platform, directory } = fields
+      const name = provider ?? module ?? program ?? repository
+      if (name === undefined || ending.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
+      const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
+      const isReported = constraint !== undefined && (isNotFoundError(error) || error.code.startsWith('UPSTREAM_'))
+      if (!isRejected && !isReported) return
+      wanted.add(caller.view, {
+        address: repository === undefined ? name : `git::https://${name}`,
+        version: constraint ?? version,
+        platform,
+        directory,
+        caller: fields.caller ?? client,
+        project: getTokenHolderName(fields),
+      })
+    },
+  }
+}

@@ -1,0 +1,107 @@
+import type { IncomingMessage } from 'node:http'
+import { LRUCache } from 'lru-cache'
+import type { CacheOutcome } from '../../mirror/request-context.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { FastPathHitRecorder, RequestRecorder } from '../requests/request-recorder.ts'
+import { prefersOnlyZhHashes } from '../requests/user-agent.ts'
+import type { NegotiationHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
+
+/** A response in one encoding, with everything that stays the same each time it is sent. */
+export interface CachedResponseVariant {
+  readonly status: 200 | 304
+  /** Alternating names and values. It ends with the name `X-Request-Id`, whose value the sender appends. */
+  readonly headers: readonly string[]
+  /** The same headers as text, from the status line up to the position of the request id. */
+  readonly head: string
+  /** One character per byte, so that head and body are sent in one write. */
+  readonly body: string
+  readonly recordHit: FastPathHitRecorder
+}
+
+/** A rendered response, with the fields under which requests for it are logged and counted. */
+export interface CacheableResponse {
+  readonly document: RenderedJsonResponse
+  /** See `CacheResult.isCurrent`. */
+  readonly isCurrent: () => boolean
+  readonly outcome: CacheOutcome
+  readonly route: string
+  readonly fields: Readonly<Record<string, string>>
+}
+
+const MAX_BYTES = 16 * 1024 * 1024
+/** The size of an entry without its body. */
+const ENTRY_BYTES = 4_096
+
+/**
+ * Recently rendered metadata responses, keyed by view, client type, `Host` and exact path. A hit therefore means that
+ * the app has accepted the same request before. Limited in bytes. Entries that are no longer current are misses.
+ */
+export class HotResponseCache {
+  readonly #entries = new LRUCache<string, Entry>({ maxSize: MAX_BYTES })
+  readonly #recorder: RequestRecorder
+
+  constructor(recorder: RequestRecorder) {
+    this.#recorder = recorder
+  }
+
+  /** The cached response in an encoding that the client accepts, if it is still current. */
+  find(key: string, accepted: NegotiationHeaders): CachedResponseVariant | undefined {
+    const entry = this.#entries.get(key)
+    if (entry === undefined) return undefined
+    if (entry.isCurrent()) return entry.selectVariant(accepted)
+    this.#entries.delete(key)
+    return undefined
+  }
+
+  store(view: CallerView, incoming: IncomingMessage, response: CacheableResponse): void {
+    // Query strings are ignored, so one response could otherwise fill the cache with keys.
+    if (incoming.url?.includes('?')) return
+    const entry = new Entry(response, this.#recorder)
+    this.#entries.set(getResponseCacheKey(view, incoming), entry, {
+      size: ENTRY_BYTES + 4 * response.document.bytes.length,
+    })
+  }
+}
+
+export function getResponseCacheKey({ id }: CallerView, { headers, url }: IncomingMessage): string {
+  return `${id} ${prefersOnlyZhHashes(headers['user-agent'])} ${headers.host} ${url}`
+}
+
+class Entry {
+  readonly isCurrent: () => boolean
+  readonly #response: CacheableResponse
+  readonly #recorder: RequestRecorder
+  readonly #plain: CachedResponseVariant
+  readonly #unmodified: CachedResponseVariant
+  #compressed: CachedResponseVariant | undefined
+
+  constructor(response: CacheableResponse, recorder: RequestRecorder) {
+    this.isCurrent = response.isCurrent
+    this.#response = response
+    this.#recorder = recorder
+    this.#plain = this.#createVariant(200, response.document.headers, response.document.bytes)
+    this.#unmodified = this.#createVariant(304, response.document.headers, Buffer.alloc(0))
+  }
+
+  selectVariant({ ifNoneMatch, gzip }: NegotiationHeaders): CachedResponseVariant {
+    const { document } = this.#response
+    if (document.matches(ifNoneMatch)) return this.#unmodified
+    const compressed = gzip ? document.compressed : undefined
+    if (compressed === undefined) return this.#plain
+    this.#compressed ??= this.#createVariant(200, { ...document.headers, 'Content-Encoding': 'gzip' }, compressed)
+    return this.#compressed
+  }
+
+  #createVariant(status: 200 | 304, fixed: Readonly<Record<string, string>>, bytes: Buffer): CachedResponseVariant {
+    const { route, fields, outcome } = this.#response
+    const all = { ...fixed, ...(status === 200 ? { 'Content-Length': String(bytes.length) } : {}) }
+    const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
+    return {
+      status,
+      headers: [...Object.entries(all).flat(), 'X-Request-Id'],
+      head: `HTTP/1.1 ${status === 200 ? '200 OK' : '304 Not Modified'}\r\n${lines.join('')}X-Request-Id: `,
+      body: bytes.toString('latin1'),
+      recordHit: this.#recorder.repeated({ route, fields, status, outcome, bytes: bytes.length }),
+    }
+  }
+}

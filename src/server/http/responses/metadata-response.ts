@@ -1,0 +1,36 @@
+import type { Context } from 'hono'
+import type { CacheResult } from '../../mirror/request-context.ts'
+import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
+import type { HotResponseCache } from './hot-response-cache.ts'
+import { parseNegotiationHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
+
+/**
+ * Sends JSON metadata, compressed if the client accepts gzip. With `responseCache`, the response is cached while it is
+ * current. `vary` lists the request headers that it depends on, which `getResponseCacheKey` must cover.
+ */
+export function sendMetadataResponse(
+  context: Context<HonoNodeEnv>,
+  result: CacheResult<unknown>,
+  responseCache?: HotResponseCache,
+  vary?: readonly string[],
+): Response {
+  const { outcome, reason, staleForMs, isCurrent } = result
+  const { incoming } = context.env
+  const exchange = getHttpExchange(incoming)
+  exchange.outcome = outcome
+  if (reason !== undefined) exchange.error = reason
+  if (staleForMs !== undefined) exchange.staleForMs = staleForMs
+  const document = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
+  if (responseCache !== undefined && isCurrent !== undefined) {
+    const { route, fields } = exchange
+    responseCache.store(getCallerView(context), incoming, { document, isCurrent, outcome, route, fields })
+  }
+  const { headers, bytes } = document
+  const { ifNoneMatch, gzip } = parseNegotiationHeaders(incoming)
+  if (document.matches(ifNoneMatch)) return context.body(null, 304, headers)
+  const compressed = gzip ? document.compressed : undefined
+  const encoding = compressed === undefined ? {} : { 'Content-Encoding': 'gzip' }
+  const body = compressed ?? bytes
+  return context.body(body, 200, { ...headers, ...encoding, 'Content-Length': String(body.length) })
+}

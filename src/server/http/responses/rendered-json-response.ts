@@ -1,0 +1,55 @@
+import { createHash } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
+import { gzipSync } from 'node:zlib'
+import type { CacheResult } from '../../mirror/request-context.ts'
+
+/** Smaller bodies fit into one packet uncompressed. */
+const MIN_COMPRESSED_BYTES = 1_024
+
+export interface NegotiationHeaders {
+  readonly ifNoneMatch: string | undefined
+  readonly gzip: boolean
+}
+
+export function parseNegotiationHeaders({ headers }: IncomingMessage): NegotiationHeaders {
+  const accepted = String(headers['accept-encoding'] ?? '')
+  const gzip = accepted === 'gzip' || /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/i.test(accepted)
+  return { ifNoneMatch: headers['if-none-match'], gzip }
+}
+
+/** A serialized JSON body with its headers. */
+export class RenderedJsonResponse {
+  readonly bytes: Buffer<ArrayBuffer>
+  /** Without headers that depend on the request or on the encoding. */
+  readonly headers: Readonly<Record<string, string>>
+  /** The quoted part of the ETag, which is weak because it also names the compressed body. */
+  readonly #tag: string
+  #compressed: Buffer<ArrayBuffer> | undefined
+
+  constructor({ value, outcome }: CacheResult<unknown>, cacheControl: string, vary: readonly string[] = []) {
+    this.bytes = Buffer.from(JSON.stringify(value))
+    this.#tag = `"${createHash('sha256').update(this.bytes).digest('base64url').slice(0, 22)}"`
+    this.headers = {
+      'Content-Type': 'application/json',
+      'Cache-Control': cacheControl,
+      Vary: ['Accept-Encoding', ...vary].join(', '),
+      ETag: `W/${this.#tag}`,
+      'Terramirror-Cache': outcome,
+    }
+  }
+
+  /** True if `If-None-Match` shows that the client already has this body. */
+  matches(ifNoneMatch: string | undefined): boolean {
+    return ifNoneMatch !== undefined && (ifNoneMatch.includes(this.#tag) || ifNoneMatch.trim() === '*')
+  }
+
+  /**
+   * The gzipped body, or undefined if it is too small to be worth compressing. It is compressed at the first call,
+   * which is faster than rendering it, so that every response to the same request has the same length.
+   */
+  get compressed(): Buffer<ArrayBuffer> | undefined {
+    if (this.bytes.length < MIN_COMPRESSED_BYTES) return undefined
+    this.#compressed ??= gzipSync(this.bytes)
+    return this.#compressed
+  }
+}

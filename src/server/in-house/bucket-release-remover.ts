@@ -1,0 +1,138 @@
+import type { UnpublishRemoval } from '../../admin-api/publish.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { ITEM_KINDS, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
+import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { recordFilePath } from '../store/disk/record-path.ts'
+import {
+  CachingRecordLister,
+  getPublicationTime,
+  getPublishedDigests,
+  PUBLISHED_FILES_PREFIX,
+  PUBLISHED_KEY_PREFIX,
+  PublishedVersionRecord,
+  publishedAddressKey,
+  recordKeyToItemName,
+} from './bucket-records.ts'
+import type { InHouseReleaseRemover, ReleaseRemovalScope } from './releases.ts'
+import { parseTombstoneName, type TombstoneStore, VersionTombstone } from './tombstones.ts'
+
+/** A newer file may belong to a version that is still being published. */
+const ORPHAN_AGE_MS = 3_600_000
+
+/** Deletes published versions from the bucket. Every method throws MirrorError `BUCKET_*`. */
+export class BucketReleaseRemover implements InHouseReleaseRemover {
+  readonly #store: FleetStore
+  readonly #lister: CachingRecordLister
+
+  constructor(store: FleetStore, lister = new CachingRecordLister(store.records)) {
+    this.#store = store
+    this.#lister = lister
+  }
+
+  async find(item: ItemVersion) {
+    const digests = getPublishedDigests(
+      await this.#store.records.read(keyOf(item), PublishedVersionRecord).catch(skipInvalidRecord),
+    )
+    return { places: digests.map((digest) => formatLocation(PUBLISHED_FILES_PREFIX + digest)), digests }
+  }
+
+  /** The record is emptied rather than deleted, so that no replica, however old, can create it again. */
+  async remove(item: ItemVersion, { before, digests }: ReleaseRemovalScope): Promise<UnpublishRemoval> {
+    const { bucket, records, deletions } = this.#store
+    const empty = (current: PublishedVersionRecord | undefined): PublishedVersionRecord | undefined => {
+      // Only an operator's command reserves a number, or a slow replica could undo `--forget`.
+      const isDue = current
+        ? getPublicationTime(current) <= before && getPublishedDigests(current).length > 0
+        : before === Infinity
+      if (!isDue) return undefined
+      const record = { format: 1, version: item.version, publishedAt: current?.publishedAt ?? 0 } as const
+      return item.kind === 'module' ? { ...record, digest: null } : { ...record, protocols: [], packages: [] }
+    }
+    await records.update(keyOf(item), PublishedVersionRecord, empty, { repair: true })
+    const result: UnpublishRemoval = { removed: [], remaining: [] }
+    const stored: string[] = []
+    for (const digest of digests) if (await bucket.stat(PUBLISHED_FILES_PREFIX + digest)) stored.push(digest)
+    const findUnowned = async (): Promise<string[]> => {
+      const all = await this.#listRecords()
+      return stored.flatMap((digest) => {
+        const owners = all.filter(({ record }) => getPublishedDigests(record).some((each) => each === digest))
+        if (owners.length === 0) return PUBLISHED_FILES_PREFIX + digest
+        const reason = `it is also the content of ${owners.map(({ key }) => recordKeyToItemName(key)).join(', ')}; unpublish that too`
+        result.remaining.push({ place: formatLocation(PUBLISHED_FILES_PREFIX + digest), reason })
+        return []
+      })
+    }
+    const names = stored.map((digest) => PUBLISHED_FILES_PREFIX + digest)
+    result.removed.push(...(await deletions.delete(names, findUnowned)).map(formatLocation))
+    if (digests.length > 0 && (await bucket.stat(recordFilePath(keyOf(item))))?.isVersioned) {
+      const reason =
+        'the bucket has versioning, so it keeps deleted objects; delete the noncurrent versions of these names with your S3 tools'
+      for (const digest of digests) {
+        result.remaining.push({
+          place: formatLocation(`${PUBLISHED_FILES_PREFIX}${digest} and ${blobObjectName(digest)}`),
+          reason,
+        })
+      }
+    }
+    return result
+  }
+
+  /**
+   * Deletes unreferenced files, such as those of a failed `publish`, and returns their number. Does nothing if a record
+   * is invalid.
+   */
+  async deleteOrphans(): Promise<number> {
+    const { bucket, deletions } = this.#store
+    const isOld = (file: { modifiedAt: number } | undefined) => file && bucket.now() - file.modifiedAt > ORPHAN_AGE_MS
+    const findOrphans = async (names: readonly string[]): Promise<string[]> => {
+      const all = await this.#listRecords()
+      if (all.some(({ record }) => record === undefined)) return []
+      const needed = new Set(
+        all.flatMap(({ record }) => getPublishedDigests(record).map((digest) => PUBLISHED_FILES_PREFIX + digest)),
+      )
+      const orphans: string[] = []
+      // A file may have been uploaded again since the listing.
+      for (const name of names) if (!needed.has(name) && isOld(await bucket.stat(name))) orphans.push(name)
+      return orphans
+    }
+    const files = await Array.fromAsync(bucket.list(PUBLISHED_FILES_PREFIX))
+    const orphans = await findOrphans(files.filter(isOld).map(({ name }) => name))
+    return (await deletions.delete(orphans, () => findOrphans(orphans))).length
+  }
+
+  /** Deleting a tombstone also deletes the emptied record, which frees the version number. */
+  createTombstoneStore(hostname: Hostname): TombstoneStore {
+    const { records } = this.#store
+    const prefix = [PUBLISHED_KEY_PREFIX, 'tombstones']
+    const segmentsOf = ({ item }: VersionTombstone) => item.split(/[/ ]/)
+    return {
+      list: () => this.#lister.listValid([...prefix, hostname], VersionTombstone),
+      async put(tombstone) {
+        await records.update([...prefix, ...segmentsOf(tombstone)], VersionTombstone, () => tombstone, { repair: true })
+      },
+      async delete(tombstone) {
+        await records.delete(keyOf(parseTombstoneName(tombstone.item)))
+        await records.delete([...prefix, ...segmentsOf(tombstone)])
+      },
+    }
+  }
+
+  /** Lists the records of all origins, because versions with equal bytes share one file. */
+  async #listRecords() {
+    return (
+      await Promise.all(
+        ITEM_KINDS.map((kind) => this.#lister.list([PUBLISHED_KEY_PREFIX, `${kind}s`], PublishedVersionRecord)),
+      )
+    ).flat()
+  }
+}
+
+function formatLocation(name: string): string {
+  return `${name} in the bucket`
+}
+
+function keyOf(item: ItemVersion): string[] {
+  return [...publishedAddressKey(item), item.version]
+}

@@ -1,0 +1,195 @@
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
+import type { PrivateKey } from 'openpgp'
+import { z } from 'zod'
+import { MirrorError } from '../../base/errors.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
+import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
+import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
+import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
+import type { InHouseItem } from '../operations/published.ts'
+import type { BucketUploadSource } from '../store/bucket/bucket.ts'
+import type { FleetStore } from '../store/bucket/fleet-store.ts'
+import { streamBucketObject } from '../store/bucket/read-object.ts'
+import {
+  CachingRecordLister,
+  getPublicationTime,
+  PUBLISHED_FILES_PREFIX,
+  PUBLISHED_KEY_PREFIX,
+  PublishedModuleSchema,
+  PublishedProviderSchema,
+  publishedAddressKey,
+  recordKeyToItemName,
+} from './bucket-records.ts'
+import { BucketReleaseRemover } from './bucket-release-remover.ts'
+import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
+import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore } from './releases.ts'
+import { generateSigningKey, SIGNATURE_BACKDATE_MS } from './signing.ts'
+
+const DELETION_WAIT_MS = 30_000
+
+/** Stores the versions published to a fleet: files by digest, and one signed record per version, written last. */
+export class BucketReleaseStore implements InHouseReleaseStore {
+  readonly removal: BucketReleaseRemover
+  readonly #store: FleetStore
+  readonly #parts: ModuleUnpackingParts
+  readonly #lister: CachingRecordLister
+
+  constructor(store: FleetStore, parts: ModuleUnpackingParts) {
+    this.#store = store
+    this.#parts = parts
+    this.#lister = new CachingRecordLister(store.records)
+    this.removal = new BucketReleaseRemover(store, this.#lister)
+  }
+
+  async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
+    const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
+    const records = await this.#lister.listValid(
+      publishedAddressKey({ kind: 'provider', address }),
+      PublishedProviderSchema,
+    )
+    return records
+      .filter(({ packages }) => packages.length > 0)
+      .map((record) => ({
+        ...record,
+        publishedAt: getPublicationTime(record),
+        signedAt: record.publishedAt,
+        sums: decode(record.sums),
+        signature: decode(record.signature),
+        packages: record.packages.map(({ platform, digest, ...file }) => ({
+          ...file,
+          platform: parsePlatform(platform),
+          digest: async () => digest,
+          read: () => this.#download(digest),
+        })),
+      }))
+  }
+
+  async modules(address: ModuleAddress): Promise<InHouseModuleRelease[]> {
+    const records = await this.#lister.listValid(
+      publishedAddressKey({ kind: 'module', address }),
+      PublishedModuleSchema,
+    )
+    return records.flatMap(({ version, publishedAt, digest }) => {
+      if (digest === null) return []
+      const open = (signal: AbortSignal) => openModuleArchive(() => this.#download(digest), this.#parts, signal)
+      return { version, publishedAt, isComplete: true, open }
+    })
+  }
+
+  /** Everything that an origin has in the bucket, with three listings however many addresses there are. */
+  async listItems(hostname: Hostname): Promise<InHouseItem[]> {
+    const [providers, modules, files] = await Promise.all([
+      this.#lister.list([PUBLISHED_KEY_PREFIX, 'providers', hostname], PublishedProviderSchema),
+      this.#lister.list([PUBLISHED_KEY_PREFIX, 'modules', hostname], PublishedModuleSchema),
+      Array.fromAsync(this.#store.bucket.list(PUBLISHED_FILES_PREFIX)),
+    ])
+    const sizes = new Map(files.map(({ name, size }) => [name, size]))
+    const items: InHouseItem[] = []
+    for (const { key, record } of providers) {
+      const { packages = [] } = record ?? {}
+      const publishedAt = record ? getPublicationTime(record) : 0
+      for (const { platform, size } of packages) {
+        items.push({ name: `${recordKeyToItemName(key)} ${platform}`, kind: 'provider', size, publishedAt })
+      }
+    }
+    for (const { key, record } of modules) {
+      if (!record?.digest) continue
+      const size = sizes.get(fileName(record.digest)) ?? 0
+      items.push({ name: recordKeyToItemName(key), kind: 'module', size, publishedAt: record.publishedAt })
+    }
+    return items
+  }
+
+  async addProvider(address: ProviderAddress, release: InHouseProviderRelease): Promise<boolean> {
+    const { version, protocols, sums, signature } = release
+    const packages: z.infer<typeof PublishedProviderSchema>['packages'] = []
+    const files = new Map<string, BucketUploadSource>()
+    for (const { platform, filename, size, read, ...file } of release.packages) {
+      const digest = await file.digest()
+      files.set(fileName(digest), { size, read })
+      packages.push({ platform: formatPlatform(platform), filename, size, digest })
+    }
+    const proof = { sums: sums?.toString('base64'), signature: signature?.toString('base64') }
+    const acceptedAt = Math.floor(this.#store.bucket.now())
+    const times = { acceptedAt, publishedAt: acceptedAt - SIGNATURE_BACKDATE_MS }
+    return await this.#create(
+      publishedAddressKey({ kind: 'provider', address }),
+      { version, protocols, packages, ...proof, ...times },
+      files,
+    )
+  }
+
+  async addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
+    const read = () => createReadStream(archive)
+    const digest = await computeStreamSha256(read())
+    const files = new Map([[fileName(digest), { size: (await stat(archive)).size, read }]])
+    return await this.#create(publishedAddressKey({ kind: 'module', address }), { version, digest }, files)
+  }
+
+  async #create<Content extends { version: Version }>(
+    prefix: readonly string[],
+    content: Content,
+    files: ReadonlyMap<string, BucketUploadSource>,
+  ): Promise<boolean> {
+    const { bucket, records, deletions } = this.#store
+    for (const [name, source] of files) await bucket.upload(name, source)
+    const record = { format: 1, publishedAt: Math.floor(bucket.now()), ...content }
+    const stored = await records.update([...prefix, content.version], z.unknown(), (first) =>
+      first === undefined ? record : undefined,
+    )
+    if (stored !== record) return false
+    // A version with the same bytes may have been unpublished before this record referenced the files.
+    await deletions.waitFor([...files.keys()], DELETION_WAIT_MS)
+    for (const [name, source] of files) if ((await bucket.stat(name)) === undefined) await bucket.upload(name, source)
+    return true
+  }
+
+  /** Anyone who can write to the bucket can replace a file, so its digest is checked at the end. */
+  async *#download(digest: string): AsyncGenerator<Buffer> {
+    const { bucket } = this.#store
+    const hash = createHash('sha256')
+    for await (const chunk of streamBucketObject(bucket, fileName(digest))) {
+      hash.update(chunk)
+      yield chunk
+    }
+    if (hash.digest('hex') === digest) return
+    const record = fileName(digest)
+    const message = `${record} in the bucket ${bucket.name} is missing or altered; restore it from a backup`
+    throw new MirrorError('BUCKET_RECORD_INVALID', message, { record })
+  }
+}
+
+/**
+ * Loads the fleet's signing key, which the first replica creates. It is encrypted with `shared.key`, and re-encrypted
+ * while `shared.key` is rotated.
+ * @throws MirrorError `BUCKET_*`
+ */
+export async function loadFleetSigningKey({ records, keys, bucket }: FleetStore): Promise<PrivateKey> {
+  const { openpgp } = await loadOpenPgp()
+  const passphrases = keys.derive('signing key')
+  const key = [PUBLISHED_KEY_PREFIX, 'signing-key']
+  const encrypt = async (privateKey: PrivateKey): Promise<string> =>
+    (await openpgp.encryptKey({ privateKey, passphrase: passphrases[0] })).armor()
+  const decrypt = async (armoredKey: string): Promise<PrivateKey> => {
+    const privateKey = await openpgp.readPrivateKey({ armoredKey })
+    return await openpgp.decryptKey({ privateKey, passphrase: [...passphrases] }).catch((error: unknown) => {
+      const record = `${key.join('/')}.json`
+      const message = `shared.key cannot decrypt ${record} in the bucket ${bucket.name}; add the previous key, or delete the object`
+      throw new MirrorError('BUCKET_RECORD_INVALID', message, { record }, error)
+    })
+  }
+  const stored = await records.update(key, z.string(), async (current) => {
+    if (current === undefined) return await encrypt(await generateSigningKey())
+    return keys.isRotating ? await encrypt(await decrypt(current)) : undefined
+  })
+  return await decrypt(stored ?? '')
+}
+
+function fileName(digest: string): string {
+  return PUBLISHED_FILES_PREFIX + digest
+}

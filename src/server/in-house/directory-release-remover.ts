@@ -1,0 +1,95 @@
+import { lstat, realpath, rm } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import type { UnpublishRemoval } from '../../admin-api/publish.ts'
+import { fallbackIfMissing, getErrnoCode } from '../../base/files/storage-error.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { parseReleaseFileName } from '../../terraform/protocol/release-files.ts'
+import { parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
+import { fsyncDirectory } from '../store/disk/durable-directories.ts'
+import {
+  listProviderDirectoryEntries,
+  moduleDirectorySegments,
+  PROVIDER_SEARCH_DEPTH,
+} from './directory-release-store.ts'
+import { parseModuleEntryVersion } from './module-files.ts'
+import { isDirectoryMissingOrEmpty, OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
+import type { InHouseReleaseRemover } from './releases.ts'
+
+/** Deletes versions from an origin's directory, in every spelling and format, even if they are not served. */
+export class DirectoryReleaseRemover implements InHouseReleaseRemover {
+  readonly #root: string
+  readonly #isOptional: boolean
+
+  /** The directory is optional in a fleet. */
+  constructor(root: string, { isOptional }: { isOptional: boolean }) {
+    this.#root = root
+    this.#isOptional = isOptional
+  }
+
+  async find(item: ItemVersion): Promise<{ places: string[]; digests: [] }> {
+    const { entries } = await this.#search(item)
+    return { places: entries.map(({ absolutePath }) => absolutePath), digests: [] }
+  }
+
+  async remove(item: ItemVersion, { before }: { before: number }): Promise<UnpublishRemoval> {
+    const { entries, problems } = await this.#search(item)
+    const result: UnpublishRemoval = { removed: [], remaining: problems }
+    if (!this.#isOptional && entries.length === 0 && (await isDirectoryMissingOrEmpty(this.#root))) {
+      const reason = `it is missing or empty, so the mirror did not search it; mount or restore it (if it is lost, run mkdir -p ${this.#root}/modules), and unpublish again`
+      result.remaining.push({ place: this.#root, reason })
+    }
+    const links: [string, string][] = []
+    for (const { absolutePath: path } of entries) {
+      const stats = await fallbackIfMissing(lstat(path), undefined)
+      if (stats === undefined || stats.ctimeMs > before) continue
+      try {
+        if (stats.isSymbolicLink()) links.push([path, await fallbackIfMissing(realpath(path), path)])
+        await rm(path, { recursive: true, force: true })
+        await fsyncDirectory(dirname(path))
+        result.removed.push(path)
+      } catch (error) {
+        const reason = `the mirror cannot delete it (${getErrnoCode(error) ?? error}). It is no longer served; delete it yourself`
+        result.remaining.push({ place: path, reason })
+      }
+    }
+    for (const [link, place] of links) {
+      const reason = `${link} was only a link to it, and other versions may use it too; delete it yourself`
+      if (await fallbackIfMissing(lstat(place), undefined)) result.remaining.push({ place, reason })
+    }
+    return result
+  }
+
+  async #search(
+    item: ItemVersion,
+  ): Promise<{ entries: OriginDirectoryEntry[]; problems: UnpublishRemoval['remaining'] }> {
+    const problems: UnpublishRemoval['remaining'] = []
+    const directory = new OriginDirectory(this.#root, ({ path, text }) => {
+      problems.push({ place: `${this.#root}/${path}`, reason: `it ${text}, so the mirror did not search it` })
+    })
+    const search = async (): Promise<OriginDirectoryEntry[]> =>
+      item.kind === 'provider'
+        ? await findProviderEntries(directory, item.address, item.version)
+        : (await directory.listAt(moduleDirectorySegments(item.address))).filter(
+            (each) => parseModuleEntryVersion(each) === item.version,
+          )
+    return { entries: await fallbackIfMissing(search(), []), problems }
+  }
+}
+
+/** A directory named after the version is deleted whole, because GoReleaser leaves binaries beside the zips. */
+async function findProviderEntries(
+  directory: OriginDirectory,
+  address: ProviderAddress,
+  version: Version,
+): Promise<OriginDirectoryEntry[]> {
+  const versionOf = ({ name }: OriginDirectoryEntry) => parseReleaseFileName(name)?.release?.version
+  const found: OriginDirectoryEntry[] = []
+  for (const entry of await listProviderDirectoryEntries(directory, address)) {
+    const files = await directory.files([entry], PROVIDER_SEARCH_DEPTH)
+    const isNamed = entry.stats.isDirectory() && parseVersion(entry.name.replace(/^v/i, '')) === version
+    const isWhole = isNamed && files.every((file) => (versionOf(file) ?? version) === version)
+    found.push(...(isWhole ? [entry] : files.filter((file) => versionOf(file) === version)))
+  }
+  return found
+}

@@ -1,0 +1,203 @@
+import { hash, randomUUID } from 'node:crypto'
+import { copyFile, link, mkdir, open, readdir, realpath, rename, rm, stat, statfs } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { MirrorError } from '../../base/errors.ts'
+import { fallbackIfMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
+import { displayHostname } from '../../terraform/protocol/hostname.ts'
+import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { parseReleaseFileName } from '../../terraform/protocol/release-files.ts'
+import { parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
+import { DurableDirectoryTree, fsyncDirectory } from '../store/disk/durable-directories.ts'
+import { readModuleReleases } from './module-files.ts'
+import type { ModuleUnpackingParts } from './module-trees.ts'
+import { OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
+import { readProviderReleases } from './provider-files.ts'
+import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore } from './releases.ts'
+
+/** Allows `TYPE/1.2.0/dist/…`. */
+export const PROVIDER_SEARCH_DEPTH = 2
+const STAGING = '.publishing'
+/** Another mirror may be publishing to the same directory, so its leftovers are deleted only at this age. */
+const ABANDONED_MS = 3_600_000
+
+/** The staging directories that this process is filling. */
+const inUse = new Set<string>()
+
+export interface DirectoryReleaseStoreParts extends ModuleUnpackingParts {
+  readonly directory: OriginDirectory
+  /** True if the origin has `keys`, so that a provider release needs SHA256SUMS and a signature. */
+  readonly needsSignature: boolean
+  /** `archives.minFree`. Bytes. */
+  readonly minFree: number | undefined
+  /** Distinguishes this mirror from others that share the directory, even after a restart. */
+  readonly dataDir: string
+}
+
+/** The releases in an origin's directory: `HOST/NAMESPACE/TYPE/…` and `modules/NAMESPACE/NAME/SYSTEM/VERSION`. */
+export class DirectoryReleaseStore implements InHouseReleaseStore {
+  readonly #parts: DirectoryReleaseStoreParts
+  /** The name prefix of this mirror's staging directories. */
+  readonly #owner: string
+
+  constructor(parts: DirectoryReleaseStoreParts) {
+    this.#parts = parts
+    this.#owner = `${hash('sha256', parts.dataDir).slice(0, 16)}-`
+  }
+
+  async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
+    const { needsSignature } = this.#parts
+    const { directory, entries } = await this.#list((directory) => listProviderDirectoryEntries(directory, address))
+    const files = await directory.files(entries, PROVIDER_SEARCH_DEPTH)
+    const found = await readProviderReleases(files, { directory, type: address.type, needsSignature })
+    const releases = new Map(found.map((release) => [release.version, release]))
+    for (const [path, denied] of directory.denied) {
+      const version = parseVersionFromPath(path)
+      if (version === undefined || releases.get(version)?.packages.length) continue
+      const top = entries.find((entry) => `${path}/`.startsWith(`${entry.path}/`))
+      const publishedAt = Math.floor(top?.stats.mtimeMs ?? Date.now())
+      const nothing = { protocols: [], packages: [], sums: undefined, signature: undefined }
+      releases.set(version, { ...nothing, version, publishedAt, denied })
+    }
+    return [...releases.values()]
+  }
+
+  async modules(address: ModuleAddress): Promise<InHouseModuleRelease[]> {
+    const { directory, entries } = await this.#list((directory) => directory.listAt(moduleDirectorySegments(address)))
+    return await readModuleReleases(entries, directory, this.#parts)
+  }
+
+  addProvider(
+    address: ProviderAddress,
+    { version }: InHouseProviderRelease,
+    files: readonly string[],
+  ): Promise<boolean> {
+    const { hostname, namespace, type } = address
+    // Renaming a directory fails if the target has files.
+    return this.#add(files, [hostname, namespace, type, version], rename)
+  }
+
+  addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
+    return this.#add([archive], [...moduleDirectorySegments(address), `${version}.tar.gz`], async (staged, target) => {
+      const file = join(staged, basename(archive))
+      // Unlike a rename, a link never replaces a file. Some network file systems have no links.
+      await link(file, target).catch((error: unknown) =>
+        getErrnoCode(error) === 'EEXIST' ? Promise.reject(error) : rename(file, target),
+      )
+    })
+  }
+
+  /** Deletes the partial copies that a killed mirror left. @throws MirrorError `STORAGE_FAILED`; system errors */
+  async deleteAbandoned(): Promise<void> {
+    const staging = join(this.#parts.directory.root, STAGING)
+    await this.#assertInside([STAGING])
+    for (const name of await fallbackIfMissing(readdir(staging), [])) {
+      const path = join(staging, name)
+      const stats = await fallbackIfMissing(stat(path), undefined)
+      if (stats === undefined || inUse.has(path)) continue
+      if (!name.startsWith(this.#owner) && Date.now() - stats.mtimeMs <= ABANDONED_MS) continue
+      // Two containers can have the same `dataDir`. If the other container is still copying, it must fail rather than
+      // publish an incomplete release.
+      const trash = join(staging, this.#owner + randomUUID())
+      await fallbackIfMissing(rename(path, trash), undefined)
+      await rm(trash, { recursive: true, force: true })
+    }
+  }
+
+  /** Lists an address's entries. An unreadable directory throws, so that it does not appear to have no versions. */
+  async #list(
+    list: (directory: OriginDirectory) => Promise<OriginDirectoryEntry[]>,
+  ): Promise<{ directory: OriginDirectory; entries: OriginDirectoryEntry[] }> {
+    const { root, report } = this.#parts.directory
+    const directory = new OriginDirectory(root, report)
+    const entries = await list(directory)
+    const [denied] = directory.denied.values()
+    if (denied !== undefined && entries.length === 0) throw denied
+    return { directory, entries }
+  }
+
+  /** Copies the files to a hidden directory on the same file system. `moveIntoPlace` then publishes them atomically. */
+  #add(
+    files: readonly string[],
+    names: readonly string[],
+    moveIntoPlace: (staged: string, target: string) => Promise<void>,
+  ): Promise<boolean> {
+    const { root } = this.#parts.directory
+    const staged = join(root, STAGING, this.#owner + randomUUID())
+    const target = join(root, ...names)
+    return withStorageErrors('publish to', root, async () => {
+      await this.deleteAbandoned()
+      await this.#assertInside(names.slice(0, -1))
+      await this.#assertRoomFor(files)
+      inUse.add(staged)
+      try {
+        await mkdir(staged, { recursive: true })
+        for (const file of files) await copyDurably(file, join(staged, basename(file)))
+        await fsyncDirectory(staged)
+        await new DurableDirectoryTree(root, { directory: 0o777, file: 0o666 }).ensure(dirname(target))
+        await moveIntoPlace(staged, target)
+        await fsyncDirectory(dirname(target))
+        return true
+      } catch (error) {
+        if (getErrnoCode(error) === 'EEXIST' || getErrnoCode(error) === 'ENOTEMPTY') return false
+        throw error
+      } finally {
+        inUse.delete(staged)
+        await rm(staged, { recursive: true, force: true })
+      }
+    })
+  }
+
+  /** Otherwise a link would make the mirror write and delete files elsewhere. */
+  async #assertInside(names: readonly string[]): Promise<void> {
+    const { directory } = this.#parts
+    let path = directory.root
+    for (const name of names) {
+      path = join(path, name)
+      const target = await fallbackIfMissing(realpath(path), undefined)
+      if (target === undefined || (await directory.contains(target))) continue
+      const message = `${path} is a link to something outside the origin's directory; replace it with a directory`
+      throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
+    }
+  }
+
+  /** A cache on the same disk grows until only `minFree` is left, so publishing may use half of that. */
+  async #assertRoomFor(files: readonly string[]): Promise<void> {
+    const { directory, minFree } = this.#parts
+    if (minFree === undefined) return
+    const { bavail, bsize } = await statfs(directory.root)
+    let free = bavail * bsize
+    for (const file of files) free -= (await stat(file)).size
+    if (free >= minFree / 2) return
+    const message = `publishing would leave less than half of archives.minFree on the disk of ${directory.root}; free up space`
+    throw new MirrorError('STORAGE_FULL', message, { operation: 'publish to' })
+  }
+}
+
+/** The top-level entries in a provider's directories. */
+export async function listProviderDirectoryEntries(
+  directory: OriginDirectory,
+  address: ProviderAddress,
+): Promise<OriginDirectoryEntry[]> {
+  const { hostname, namespace, type } = address
+  const hosts = [...new Set([hostname, displayHostname(hostname)])]
+  return (await Promise.all(hosts.map((host) => directory.listAt([host, namespace, type])))).flat()
+}
+
+/** The path of a module's directory. */
+export function moduleDirectorySegments({ namespace, name, targetSystem }: ModuleAddress): string[] {
+  return ['modules', namespace.toLowerCase(), name.toLowerCase(), targetSystem]
+}
+
+/** The version that a path in `HOST/NAMESPACE/TYPE/` is named after. */
+function parseVersionFromPath(path: string): Version | undefined {
+  return (
+    parseReleaseFileName(basename(path))?.release?.version ?? parseVersion(path.split('/')[3]?.replace(/^v/i, '') ?? '')
+  )
+}
+
+async function copyDurably(from: string, to: string): Promise<void> {
+  await copyFile(from, to)
+  await using file = await open(to, 'r+')
+  await file.sync()
+}

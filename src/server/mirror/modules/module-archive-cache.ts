@@ -1,0 +1,294 @@
+import { LRUCache } from 'lru-cache'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { BlobStore, OpenBlob } from '../../store/blob-store.ts'
+import type { CacheOutcome, CacheResult, RequestContext } from '../request-context.ts'
+import { notCachedError } from '../upstreams.ts'
+import type { ModuleFetchRequest } from './module-fetch.ts'
+import type { FleetModuleSync, ModuleOriginFetch } from './module-fleet.ts'
+import { listModuleArchiveStates, type ModuleArchiveState, type ModuleRecord } from './module-record.ts'
+import { ModuleRefChecker, type ModuleRefCheckerParts } from './module-ref-checker.ts'
+import type { ModuleStore } from './module-store.ts'
+
+/** How long a failed fetch is reported to clients that were told to retry. Later requests start a new fetch. */
+const FAILURE_TTL_MS = 10_000
+/** An archive that is evicted before it can be opened is fetched again, up to this many times. */
+const MAX_OPEN_ATTEMPTS = 3
+
+export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
+  readonly moduleStore: ModuleStore
+  readonly blobs: BlobStore
+  readonly fleet: FleetModuleSync
+}
+
+/** Where clients get a module version. */
+export interface ModuleArchiveLocation {
+  /** Directory in the archive; empty for the root. */
+  readonly subfolder: string
+  /** The archive's digest, or undefined while it is being fetched. */
+  readonly digest: Sha256 | undefined
+}
+
+/** What is known of a module while it is being fetched. */
+interface FetchProgress {
+  subfolder?: string
+  /** See `ModuleOriginFetch.requestedAt`. */
+  requestedAt: number
+  /** Resolves if the fetch has to wait for the bucket of a fleet. */
+  readonly delayed: PromiseWithResolvers<void>
+}
+
+/** A fetch that takes longer than the caller can wait. */
+interface PendingFetch {
+  readonly progress: FetchProgress
+  readonly outcome: CacheOutcome
+}
+
+/** What is known of an archive without opening it. */
+export interface ModuleArchiveInfo {
+  readonly digest: string
+  /** In bytes; undefined while it is not cached. */
+  readonly size: number | undefined
+}
+
+/** What is kept in memory of a module version beside its record. Times in milliseconds since 1970. */
+export interface ModuleFetchStatus {
+  /** When its source was last checked for a move, successfully or not. */
+  readonly checkedAt: number | undefined
+  readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
+  readonly movedTag: { readonly at: number; readonly offered: string } | undefined
+}
+
+/** The archives of module versions: from the cache, or fetched once for all callers. */
+export class ModuleArchiveCache {
+  readonly #parts: ModuleArchiveCacheParts
+  readonly #fetches: SingleFlight<ModuleRecord, FetchProgress>
+  readonly #checks: ModuleRefChecker
+  /** Failures that happened after the client had stopped waiting. */
+  readonly #unreportedFailures = new LRUCache<string, { at: number; error: unknown }>({ max: 1_000 })
+  /** Why the last fetch failed, for `getFetchStatus`. */
+  readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
+
+  constructor(parts: ModuleArchiveCacheParts) {
+    this.#parts = parts
+    this.#fetches = new SingleFlight({
+      createProgress: () => ({ delayed: Promise.withResolvers(), requestedAt: 0 }),
+      clientWork: parts.clientWork,
+    })
+    this.#checks = new ModuleRefChecker(parts)
+  }
+
+  /**
+   * Caches a module version and returns its current state. The fetch continues after the caller's deadline.
+   * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
+   *   `UPSTREAM_*`, `STORAGE_*`
+   */
+  async get(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    const found = await this.#getOrJoin(id, call)
+    if ('value' in found) return found
+    throw pendingError(id)
+  }
+
+  /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
+  async getShared(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    await awaitUnlessAborted(this.#parts.fleet.publish(id), call.cancelSignal)
+    return await this.get(id, call)
+  }
+
+  /**
+   * Returns the download location of a module version. Clients wait only seconds for a location, but minutes for an
+   * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
+   * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
+   */
+  async locate(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+    const found = await this.#getOrJoin(id, call, { untilDelayed: true })
+    if ('value' in found) return found
+    const { subfolder } = found.progress
+    if (subfolder === undefined) throw pendingError(id)
+    return { value: { subfolder, digest: undefined }, outcome: found.outcome }
+  }
+
+  /** The record of a version if its archive is cached. @throws MirrorError `STORAGE_FAILED` */
+  async find(id: ModuleId): Promise<ModuleRecord | undefined> {
+    const record = await this.#parts.moduleStore.find(id)
+    const stat = record && (await this.#parts.blobs.stat(record.state.digest))
+    return stat?.size === record?.state.size ? record : undefined
+  }
+
+  /**
+   * Opens an archive by its digest. The caller disposes of it. A lost or evicted archive is fetched again, and must be
+   * identical.
+   * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
+   */
+  async open(id: ModuleId, digest: Sha256, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+    const { moduleStore, blobs, fleet } = this.#parts
+    const openCached = async () => {
+      const record = await moduleStore.find(id)
+      return record && hasArchive(record, digest) ? await blobs.open(digest) : undefined
+    }
+    const cached = (await openCached()) ?? (await fleet.obtain(id, digest).then(openCached))
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    const record = await moduleStore.find(id)
+    if (record !== undefined && !hasArchive(record, digest)) throw unknownArchive(id)
+    return await this.#openLatest(id, call, digest)
+  }
+
+  /**
+   * Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it.
+   * @throws the same errors as `get`
+   */
+  async openLatest(id: ModuleId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+    return await this.#openLatest(id, call)
+  }
+
+  /**
+   * Returns an archive's digest and size without opening or fetching it.
+   * @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED`
+   */
+  async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
+    const own = await this.#parts.moduleStore.findIncludingRemoved(id)
+    const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
+    if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
+    const stat = await this.#parts.blobs.stat(digest)
+    return { value: { digest, size: stat?.size }, outcome: stat === undefined ? 'miss' : 'hit' }
+  }
+
+  /**
+   * Fetches a cached version again, for an operator. With `replace`, its files may change. `before` is the old record.
+   * @throws MirrorError `ITEM_NOT_FOUND` if the version is not cached; any error from `ModuleFetcher.refetch`
+   */
+  async refetch(
+    id: ModuleId,
+    options: { hops: readonly string[]; replace: boolean },
+  ): Promise<{ before: ModuleRecord; record: ModuleRecord }> {
+    const name = formatModuleName(id)
+    const before = await this.#parts.moduleStore.find(id)
+    if (before === undefined) throw nothingToRefresh(name)
+    const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
+      const record = await this.#parts.fetches.refetch(id, before, { ...options, abandoned })
+      this.#checks.confirm(id)
+      this.#unreportedFailures.delete(name)
+      return record
+    })
+    return { before, record: await done }
+  }
+
+  /** Does not query the origin. */
+  getFetchStatus(id: ModuleId): ModuleFetchStatus {
+    const name = formatModuleName(id)
+    return {
+      checkedAt: this.#checks.checkedAt(id),
+      failure: this.#failures.peek(name),
+      movedTag: this.#parts.fetches.movedTag(id),
+    }
+  }
+
+  /** Waits until nothing is being fetched or checked. */
+  async idle(): Promise<void> {
+    await Promise.all([this.#fetches.idle(), this.#checks.idle()])
+  }
+
+  /** The current state, or its fetch if that takes longer than the caller can wait. */
+  async #getOrJoin(
+    id: ModuleId,
+    call: RequestContext,
+    { untilDelayed = false } = {},
+  ): Promise<CacheResult<ModuleArchiveState> | PendingFetch> {
+    const name = formatModuleName(id)
+    const cached = await this.find(id)
+    const { fleet, sources } = this.#parts
+    if (cached !== undefined) {
+      fleet.used(id)
+      return await this.#checks.current(id, cached, call)
+    }
+    if (!sources.canFetch(id.address.hostname)) throw notCachedError(name)
+    const failure = this.#unreportedFailures.get(name)
+    if (failure !== undefined && isFresh(this.#parts.now() - failure.at, FAILURE_TTL_MS)) throw failure.error
+    const { done, joined, progress } = this.#fetches.run(
+      name,
+      (fetchProgress, abandoned) => {
+        const onLocated = (subfolder: string): void => void Object.assign(fetchProgress, { subfolder })
+        const requestedAt = (): number => fetchProgress.requestedAt
+        return this.#fetch(id, {
+          hops: call.hops,
+          abandoned,
+          onLocated,
+          onDelayed: fetchProgress.delayed.resolve,
+          requestedAt,
+        })
+      },
+      call.cancelSignal,
+    )
+    progress().requestedAt = performance.now()
+    const outcome = joined ? 'coalesced' : 'miss'
+    const isSettled = settledWithin(awaitUnlessAborted(done, call.cancelSignal), call.deadline.remainingMs())
+    if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
+      done.catch((error: unknown) => {
+        // A purge stops only the requests that came before it.
+        if (!isMirrorError(error) || !error.is('ITEM_PURGED'))
+          this.#unreportedFailures.set(name, { at: this.#parts.now(), error })
+      })
+      return { progress: progress(), outcome }
+    }
+    return { value: (await awaitUnlessAborted(done, call.cancelSignal)).state, outcome }
+  }
+
+  /** With `expected`, only the archive with this digest. */
+  async #openLatest(id: ModuleId, call: RequestContext, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
+    for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
+      const result = await this.get(id, call)
+      const { digest } = result.value
+      if (expected !== undefined && digest !== expected) break
+      const blob = await this.#parts.blobs.open(digest)
+      if (blob !== undefined) return { ...result, value: blob }
+    }
+    throw unknownArchive(id)
+  }
+
+  async #fetch(
+    id: ModuleId,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetch, 'requestedAt'>,
+  ): Promise<ModuleRecord> {
+    const { fetches, now, log } = this.#parts
+    const name = formatModuleName(id)
+    try {
+      const record = await fetches.fetch(id, request)
+      this.#checks.confirm(id)
+      this.#failures.delete(name)
+      return record
+    } catch (error) {
+      if (request.abandoned.aborted) throw error
+      if (isMirrorError(error)) this.#failures.set(name, { at: now(), error })
+      log.warn({ module: name, err: error }, 'could not fetch a module')
+      throw error
+    }
+  }
+}
+
+function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
+  return listModuleArchiveStates(record).some((state) => state.digest === digest)
+}
+
+function pendingError(id: ModuleId): MirrorError<'MODULE_PENDING'> {
+  const message = `${formatModuleName(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
+  return new MirrorError('MODULE_PENDING', message, { address: formatModuleAddress(id.address), version: id.version })
+}
+
+function nothingToRefresh(item: string): MirrorError<'ITEM_NOT_FOUND'> {
+  const message = `${item} is not cached, so there is nothing to refresh; warm it instead`
+  return new MirrorError('ITEM_NOT_FOUND', message, { item })
+}
+
+function unknownArchive(id: ModuleId): MirrorError<'VERSION_NOT_FOUND'> {
+  const message = `${formatModuleName(id)} has no such archive here; request its location again`
+  return new MirrorError('VERSION_NOT_FOUND', message, {
+    address: formatModuleAddress(id.address),
+    version: id.version,
+  })
+}

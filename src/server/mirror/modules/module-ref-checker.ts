@@ -1,0 +1,87 @@
+import { LRUCache } from 'lru-cache'
+import { Revalidator } from '../../../base/concurrency/revalidator.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import type { FreshnessSettings } from '../freshness.ts'
+import { createRefreshRequest } from '../origin-wait.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { UpstreamAvailability } from '../upstreams.ts'
+import type { ModuleFetcher, ModuleFetchRequest } from './module-fetch.ts'
+import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
+
+export interface ModuleRefCheckerParts {
+  readonly fetches: ModuleFetcher
+  readonly sources: UpstreamAvailability
+  /** Branches and tags are cached for as long as version lists. */
+  readonly freshness: Reloadable<FreshnessSettings>
+  /** Counts the fetches and checks that clients wait for. */
+  readonly clientWork?: ClientFetchTracker
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** Checks from time to time whether the repositories of cached modules have moved a branch or a tag. */
+export class ModuleRefChecker {
+  readonly #parts: ModuleRefCheckerParts
+  readonly #revalidator: Revalidator<ModuleRecord>
+  readonly #confirmedAt = new LRUCache<string, number>({ max: 5_000 })
+
+  constructor(parts: ModuleRefCheckerParts) {
+    this.#parts = parts
+    this.#revalidator = new Revalidator(parts)
+  }
+
+  /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
+  async current(id: ModuleId, cached: ModuleRecord, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    const { freshness, sources } = this.#parts
+    const { hostname } = id.address
+    const { revision } = cached.state
+    const hit = { value: cached.state, outcome: 'hit' } as const
+    if (revision.kind === 'archive' || sources.isSealed(hostname)) return hit
+    const name = formatModuleName(id)
+    const earlier = this.#revalidator.getLastFailure(name)?.error
+    const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
+    const check = createRefreshRequest(call, { name, hostname }, (abandoned) =>
+      this.#check(id, cached, { hops: call.hops, abandoned }),
+    )
+    const checking = this.#revalidator.get(name, known, freshness(), check)
+    checking.catch(() => undefined)
+    if (!revision.moving) return hit
+    const { value, reason } = await checking
+    // During the backoff after a failure, the result counts as a hit.
+    if (reason !== undefined && reason !== earlier) return { ...hit, outcome: 'stale', reason }
+    return value.state === cached.state ? hit : { value: value.state, outcome: 'miss' }
+  }
+
+  /** Records that the repository has just been queried. */
+  confirm(id: ModuleId): void {
+    this.#confirmedAt.set(formatModuleName(id), this.#parts.now())
+  }
+
+  /** When the repository was last queried, in milliseconds since 1970. */
+  checkedAt(id: ModuleId): number | undefined {
+    const name = formatModuleName(id)
+    return Math.max(this.#confirmedAt.peek(name) ?? 0, this.#revalidator.getLastFailure(name)?.at ?? 0) || undefined
+  }
+
+  /** Waits until nothing is being checked. */
+  async idle(): Promise<void> {
+    await this.#revalidator.idle()
+  }
+
+  async #check(id: ModuleId, cached: ModuleRecord, request: ModuleFetchRequest): Promise<ModuleRecord> {
+    const { fetches, log } = this.#parts
+    const name = formatModuleName(id)
+    try {
+      const record = await fetches.checkForMovedRef(id, cached, request)
+      this.confirm(id)
+      return record
+    } catch (error) {
+      if (request.abandoned.aborted) throw error
+      log.warn({ module: name, err: error }, 'could not check whether the source of a module has moved')
+      throw error
+    }
+  }
+}

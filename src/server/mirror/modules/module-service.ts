@@ -1,0 +1,150 @@
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { ModuleVersionsAndSource } from '../../../terraform/protocol/module-registry.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import type { ItemUsageObserver } from '../../cache/inventory/usage-tracker.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { OpenBlob } from '../../store/blob-store.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
+import { createInternalContext } from '../request-context.ts'
+import type { UpstreamAvailability } from '../upstreams.ts'
+import { type CallerView, findIfVisible, listVisibleVersions, runIfVisible } from '../view.ts'
+import { runIfListedByParent } from '../visibility/parent-listing.ts'
+import type { ModuleArchiveCache, ModuleArchiveInfo, ModuleArchiveLocation } from './module-archive-cache.ts'
+import type { ModuleVersionLists } from './module-lists.ts'
+import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
+
+export interface ModuleServiceParts {
+  readonly lists: ModuleVersionLists
+  readonly archives: ModuleArchiveCache
+  readonly usage: ItemUsageObserver
+  readonly sources: UpstreamAvailability
+}
+
+/**
+ * The module operations for clients. This is the only class that knows the caller. Each method first checks that the
+ * caller may see the version, and otherwise throws like `runIfVisible`. The underlying classes treat all callers alike.
+ */
+export class ModuleService {
+  readonly #parts: ModuleServiceParts
+
+  constructor(parts: ModuleServiceParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * The versions that a client may choose.
+   * @throws the same errors as `ModuleVersionLists.list`
+   */
+  async listVersions(
+    view: CallerView,
+    address: ModuleAddress,
+    call: RequestContext,
+  ): Promise<CacheResult<readonly Version[]>> {
+    return await listVisibleVersions(view, { kind: 'module', address }, call, {
+      get: () => this.#parts.lists.list(address, call),
+      getVersions: (versions) => versions,
+      filter: (_, visible) => [...visible],
+    })
+  }
+
+  /** The recorded addresses that equal this one except for letter case. Not filtered for any caller. */
+  listCaseVariants(address: ModuleAddress): Promise<ModuleAddress[]> {
+    return this.#parts.lists.listCaseVariants(address)
+  }
+
+  /**
+   * The same versions, with the source that the origin names.
+   * @throws the same errors as `ModuleVersionLists.list`
+   */
+  async describeVersions(
+    view: CallerView,
+    address: ModuleAddress,
+    call: RequestContext,
+  ): Promise<CacheResult<ModuleVersionsAndSource>> {
+    return await listVisibleVersions(view, { kind: 'module', address }, call, {
+      get: () => this.#parts.lists.describe(address, call),
+      getVersions: ({ versions }) => versions,
+      filter: ({ source }, visible) => ({ source, versions: [...visible] }),
+    })
+  }
+
+  /**
+   * Caches a module version, also in a fleet's bucket, and returns its state.
+   * @throws the same errors as `ModuleArchiveCache.get`
+   */
+  async get(view: CallerView, id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.getShared(id, call))
+    this.#parts.usage.touch(formatModuleName(id), 0)
+    return result
+  }
+
+  /**
+   * Where clients get a module version.
+   * @throws the same errors as `ModuleArchiveCache.locate`
+   */
+  async locate(view: CallerView, id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.locate(id, call))
+    // The client fetches the archive next, so it counts as used.
+    this.#parts.usage.touch(formatModuleName(id), 0)
+    return result
+  }
+
+  /**
+   * The record of a version if it is cached.
+   * @throws the same errors as `ModuleArchiveCache.find`
+   */
+  async find(view: CallerView, id: ModuleId): Promise<ModuleRecord | undefined> {
+    return await findIfVisible(view, toItemVersion(id), () => this.#parts.archives.find(id))
+  }
+
+  /**
+   * Opens an archive by its digest. The caller disposes of it.
+   * @throws the same errors as `ModuleArchiveCache.open`
+   */
+  async openArchive(
+    view: CallerView,
+    id: ModuleId,
+    digest: Sha256,
+    call: RequestContext,
+  ): Promise<CacheResult<OpenBlob>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, digest, call))
+    this.#parts.usage.touch(formatModuleName(id))
+    return result
+  }
+
+  /**
+   * Opens the current archive, for clients that received a location without a digest. The caller disposes of it.
+   * @throws the same errors as `ModuleArchiveCache.openLatest`
+   */
+  async openLatestArchive(view: CallerView, id: ModuleId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.openLatest(id, call))
+    this.#parts.usage.touch(formatModuleName(id))
+    return result
+  }
+
+  /**
+   * Returns an archive's digest and size without opening it.
+   * @throws the same errors as `ModuleArchiveCache.describe`
+   */
+  async describeArchive(view: CallerView, id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
+    return await this.#ifVisible(view, id, undefined, () => this.#parts.archives.describe(id, digest))
+  }
+
+  /** Waits until nothing is being fetched from any origin. */
+  async idle(): Promise<void> {
+    await Promise.all([this.#parts.archives.idle(), this.#parts.lists.idle()])
+  }
+
+  #ifVisible<T>(view: CallerView, id: ModuleId, call: RequestContext | undefined, work: () => Promise<CacheResult<T>>) {
+    const item = toItemVersion(id)
+    return runIfVisible(view, item, call, () =>
+      runIfListedByParent(item, call ?? createInternalContext(), this.#parts, work),
+    )
+  }
+}
+
+function toItemVersion({ address, version }: ModuleId): ItemVersion & { kind: 'module' } {
+  return { kind: 'module', address, version }
+}

@@ -1,0 +1,249 @@
+import { LRUCache } from 'lru-cache'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import { isBlobIntact, type OpenBlob } from '../../store/blob-store.ts'
+import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
+import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import type { CacheOutcome, CacheResult, RequestContext } from '../request-context.ts'
+import { notCachedError } from '../upstreams.ts'
+import { archiveVanishedError } from './archive-download.ts'
+import { type ArchiveFetchParts, fetchArchive, storeArchive } from './archive-fetch.ts'
+import { ArchiveDownloadProgress, type DownloadByteCount, type InProgressArchiveReader } from './archive-progress.ts'
+import { type ArchiveRejectionScope, RejectedArchiveCache } from './rejected-archive-cache.ts'
+import type { ArchiveRecord } from './release-record.ts'
+
+/** How often the progress of a download is reported. */
+const PROGRESS_MS = 250
+
+/** An archive that is evicted before it can be opened is fetched again, up to this many times. */
+const MAX_OPEN_ATTEMPTS = 3
+
+/** What is known of an archive without opening it. */
+export interface ProviderArchiveInfo {
+  readonly digest: string
+  /** In bytes; undefined while it is not cached. */
+  readonly size: number | undefined
+}
+
+export interface GetArchiveOptions {
+  readonly call: RequestContext
+  /** Called several times a second while it is downloaded. */
+  readonly onProgress?: (arrived: DownloadByteCount) => void
+  /** Called with the archive's minimum size, early enough to cancel before anything is evicted for it. */
+  readonly onSize?: (bytes: number) => void
+  /** In a fleet, also waits until the bucket has it. */
+  readonly publish?: boolean
+}
+
+export interface ArchiveCacheParts extends ArchiveFetchParts {
+  /** Counts the downloads that clients wait for. */
+  readonly clientWork?: ClientFetchTracker
+}
+
+/** The archives of packages: from the cache, or fetched once for all callers and verified before use. */
+export class ArchiveCache {
+  readonly #parts: ArchiveCacheParts
+  readonly #flights: SingleFlight<ArchiveRecord, ArchiveDownloadProgress>
+  readonly #rejections: RejectedArchiveCache
+  readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
+
+  constructor(parts: ArchiveCacheParts) {
+    this.#parts = parts
+    const { clientWork, now } = parts
+    this.#rejections = new RejectedArchiveCache(now)
+    this.#flights = new SingleFlight({ createProgress: () => new ArchiveDownloadProgress(), clientWork })
+  }
+
+  /**
+   * Opens a verified archive; the caller disposes of it. If it is not cached, it is downloaded first, however long that
+   * takes. The download continues if the caller leaves. If the origin keeps sending wrong bytes, the next callers get
+   * the same error for some minutes, without another download.
+   * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
+   */
+  async open(id: PackageId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+    return await this.#retryIfEvicted(
+      id,
+      async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)),
+    )
+  }
+
+  /**
+   * Like `open`, but streams a running download if its bytes may already be served. With `sized`, only if its length is
+   * known from the start.
+   * @throws the same errors as `open`
+   */
+  async follow(
+    id: PackageId,
+    call: RequestContext,
+    options: { sized: boolean },
+  ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
+    return await this.#retryIfEvicted<OpenBlob | InProgressArchiveReader>(id, async () => {
+      const cached = await this.#openCached(id)
+      if (cached !== undefined) return cached
+      const flight = this.#fetch(id, call)
+      const arriving = await flight.progress().follow(options)
+      return arriving === undefined ? this.#openFetched(flight) : { value: arriving, outcome: toCacheOutcome(flight) }
+    })
+  }
+
+  /**
+   * Returns an archive's digest and size without opening it. On a miss, starts the download in the background.
+   * @throws the same errors as `open`
+   */
+  async describe(id: PackageId, call: RequestContext): Promise<CacheResult<ProviderArchiveInfo>> {
+    const cached = await this.find(id)
+    if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
+    const digest = await this.getDigest(id, call)
+    return { value: { digest, size: undefined }, outcome: toCacheOutcome(this.#fetch(id, call)) }
+  }
+
+  /**
+   * Makes sure that an archive is cached, and returns its record without opening it.
+   * @throws the same errors as `open`; the reason of `context.cancelSignal`
+   */
+  async get(
+    id: PackageId,
+    { call, onProgress, onSize, publish = false }: GetArchiveOptions,
+  ): Promise<CacheResult<ArchiveRecord>> {
+    const cached = await (publish ? this.findShared(id, call) : this.find(id))
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    const flight = this.#fetch(id, call)
+    if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
+    const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
+    try {
+      const value = await awaitUnlessAborted(flight.done, call.cancelSignal)
+      if (publish) await this.#publish(id, call)
+      return { value, outcome: toCacheOutcome(flight) }
+    } finally {
+      clearInterval(timer)
+    }
+  }
+
+  /**
+   * Stores an archive from a source other than its origin, if it matches the recorded release. `open` is not called if
+   * the archive is already cached and intact.
+   * @throws MirrorError `CHECKSUM_MISSING` if its release is not recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
+   *   `STORAGE_*`; any error from `open`
+   */
+  async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<CacheResult<ArchiveRecord>> {
+    const cached = await this.findShared(id)
+    if (cached !== undefined && (await isBlobIntact(this.#parts.blobs, cached.digest)))
+      return { value: cached, outcome: 'hit' }
+    const { release } = await this.#parts.providerStore.find(id)
+    const published = release?.platforms[formatPlatform(id.platform)]
+    const source = { open, progress: new ArchiveDownloadProgress(), signal: this.#parts.shutdown }
+    const record = published && (await storeArchive(id, published, source, this.#parts))
+    const name = formatPackageName(id)
+    if (record === undefined) {
+      const message = `no recorded release has the checksum of ${name}; if it was just purged or replaced, try again`
+      throw new MirrorError('CHECKSUM_MISSING', message, { filename: name })
+    }
+    this.#failures.delete(name)
+    await this.#publish(id)
+    return { value: record, outcome: 'miss' }
+  }
+
+  /** The record of an archive if it is cached. @throws MirrorError `STORAGE_FAILED` */
+  async find(id: PackageId): Promise<ArchiveRecord | undefined> {
+    const record = await this.#findRecord(id)
+    const stat = record && (await this.#parts.blobs.stat(record.digest))
+    return stat !== undefined && stat.size === record?.size ? record : undefined
+  }
+
+  /** Like `find`, but first publishes the archive to a fleet's bucket, or removes it if the fleet has purged it. */
+  async findShared(id: PackageId, call?: RequestContext): Promise<ArchiveRecord | undefined> {
+    await this.#publish(id, call)
+    return await this.find(id)
+  }
+
+  /**
+   * The digest that an archive must have, as published. Starts no download.
+   * @throws MirrorError `NOT_CACHED` if sealed; any error from `ReleaseCache.getPackage`
+   */
+  async getDigest(id: PackageId, call: RequestContext): Promise<Sha256> {
+    const { sources, releases } = this.#parts
+    const isSealed = sources.isSealed(id.address.hostname)
+    if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageName(id))
+    const { published } = (await releases.getPackage(id, call)).value
+    if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCachedError(formatPackageName(id))
+    return published.digest
+  }
+
+  /** Why the last download of an archive failed, if none has succeeded since. `at` is in milliseconds since 1970. */
+  getLastFailure(id: PackageId): { readonly at: number; readonly error: MirrorError } | undefined {
+    return this.#failures.peek(formatPackageName(id))
+  }
+
+  /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
+  clearRejections(scope: ArchiveRejectionScope): void {
+    this.#rejections.forget(scope)
+  }
+
+  /** Waits until no download is running. */
+  idle(): Promise<void> {
+    return this.#flights.idle()
+  }
+
+  /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
+  async #publish(id: PackageId, call?: RequestContext): Promise<void> {
+    await awaitUnlessAborted(this.#parts.fleet.publish(id), call?.cancelSignal)
+  }
+
+  async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
+    const { archives } = await this.#parts.providerStore.find(id)
+    return archives.get(formatPlatform(id.platform))
+  }
+
+  async #openCached(id: PackageId): Promise<CacheResult<OpenBlob> | undefined> {
+    const record = await this.#findRecord(id)
+    const blob = record && (await this.#parts.blobs.open(record.digest))
+    return blob && { value: blob, outcome: 'hit' }
+  }
+
+  /** Undefined if the archive was evicted or removed right after the download. */
+  async #openFetched(
+    flight: InFlightWork<ArchiveRecord, ArchiveDownloadProgress>,
+  ): Promise<CacheResult<OpenBlob> | undefined> {
+    const { digest } = await flight.done
+    const blob = await this.#parts.blobs.open(digest)
+    return blob && { value: blob, outcome: toCacheOutcome(flight) }
+  }
+
+  /** Starts the one download of an archive, or joins it. */
+  #fetch(id: PackageId, { hops, cancelSignal }: RequestContext): InFlightWork<ArchiveRecord, ArchiveDownloadProgress> {
+    const name = formatPackageName(id)
+    const work = async (progress: ArchiveDownloadProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
+      try {
+        const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
+        const record = await fetchArchive(id, { hops, progress, signal, rejections: this.#rejections }, this.#parts)
+        this.#failures.delete(name)
+        progress.release(record.digest)
+        return record
+      } catch (error) {
+        if (isMirrorError(error) && !abandoned.aborted) this.#failures.set(name, { at: this.#parts.now(), error })
+        progress.fail(error)
+        throw error
+      }
+    }
+    const flight = this.#flights.run(name, work, cancelSignal)
+    flight.progress().requestedAt = performance.now()
+    return flight
+  }
+
+  /** No request fails because its archive was evicted at the wrong moment. */
+  async #retryIfEvicted<T>(id: PackageId, open: () => Promise<CacheResult<T> | undefined>): Promise<CacheResult<T>> {
+    for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
+      const result = await open()
+      if (result !== undefined) return result
+    }
+    throw archiveVanishedError(formatPackageName(id))
+  }
+}
+
+function toCacheOutcome({ joined }: InFlightWork<unknown, unknown>): CacheOutcome {
+  return joined ? 'coalesced' : 'miss'
+}

@@ -1,0 +1,217 @@
+import { LRUCache } from 'lru-cache'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { JsonObject, JsonValue } from '../../../base/json.ts'
+import type { Log } from '../../../base/log.ts'
+import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { isNonBlankString } from '../../../terraform/protocol/provider-registry.ts'
+import type { SignedChecksums } from '../../../terraform/protocol/unverified-release.ts'
+import { findPackagesFieldProblem, type KnownArchiveHashes } from '../../../terraform/verify/packages-field.ts'
+import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { sha256Hex } from '../../store/digest.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { MirrorChecksumSigner, UpstreamAvailability } from '../upstreams.ts'
+import type { PackageHashCache } from './package-hash-cache.ts'
+import type { FleetReleaseSync } from './provider-fleet.ts'
+import type { ProviderStore } from './provider-store.ts'
+import type { PackageWithRelease, ReleaseCache } from './release-cache.ts'
+import { type ChecksumFileDigests, getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
+
+/** The origin's download metadata for one package, all from the same release record. */
+export interface PackageDownloadMetadata {
+  /** The origin's response, without `signing_keys` and `packages`. */
+  readonly document: JsonObject
+  /** Unmodified. Undefined if the response has none. */
+  readonly signingKeys: JsonValue | undefined
+  /** Unmodified. Undefined if the response has none, or if it must not be passed on. */
+  readonly packages: JsonValue | undefined
+  /** `DownloadMetadataReader.readChecksums` reads both files. */
+  readonly checksums: ChecksumFileDigests
+}
+
+export interface DownloadMetadataReaderParts {
+  readonly providerStore: ProviderStore
+  readonly releases: ReleaseCache
+  readonly hashes: PackageHashCache
+  readonly sources: UpstreamAvailability
+  readonly signer?: MirrorChecksumSigner | undefined
+  readonly fleet: FleetReleaseSync
+  readonly log: Log
+}
+
+/** Provides the origin's download metadata, SHA256SUMS and signatures, for clients that verify a release. */
+export class DownloadMetadataReader {
+  readonly #parts: DownloadMetadataReaderParts
+  /** Releases that the origin was already queried for because a part was missing in their record. */
+  readonly #completed = new LRUCache<string, true>({ max: 5_000 })
+  readonly #reported = new LRUCache<string, string>({ max: 5_000 })
+
+  constructor(parts: DownloadMetadataReaderParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * The metadata of one package, whether or not its archive is cached. Lost parts are fetched again.
+   * @throws MirrorError `STORAGE_FAILED` if the origin no longer provides a lost part; any error from
+   *   `ReleaseCache.getPackage`
+   */
+  async get(id: PackageId, call: RequestContext): Promise<CacheResult<PackageDownloadMetadata>> {
+    const { releases, sources } = this.#parts
+    const result = await releases.getPackage(id, call)
+    const { release, published } = result.value
+    const signed = published.authentication.rule === 'stated-checksum' ? await this.#sign(id, release) : undefined
+    if (signed !== undefined) return { ...result, value: withChecksums(published.document, signed) }
+    const metadata = await this.#read(id, result.value)
+    if (metadata !== undefined && this.#isComplete(id, metadata)) return { ...result, value: metadata }
+    if (sources.isSealed(id.address.hostname)) {
+      if (metadata === undefined) throw verificationFilesLostError(id)
+      return { ...result, value: metadata }
+    }
+    try {
+      const { reason } = await releases.refresh(id, call)
+      const again = await releases.getPackage(id, call)
+      const found = await this.#read(id, again.value)
+      if (found !== undefined) return { ...again, value: found }
+      throw reason ?? verificationFilesLostError(id)
+    } catch (error) {
+      if (metadata === undefined || !isMirrorError(error)) throw error
+      return { ...result, value: metadata }
+    }
+  }
+
+  /**
+   * Reads a SHA256SUMS or signature that this version's metadata refers to, or did before the release changed.
+   * @throws MirrorError `NOT_CACHED` if no metadata refers to it; the origin's error or `STORAGE_FAILED` if the file is
+   *   lost and cannot be fetched again
+   */
+  async readChecksums(id: ReleaseId, digest: Sha256, call: RequestContext): Promise<CacheResult<Uint8Array>> {
+    const { releases, providerStore, sources, signer, fleet } = this.#parts
+    let stored = await releases.readVerificationFile(id, digest)
+    const findSigned = async (release: ReleaseRecord | undefined) => {
+      const signed = release && (await this.#sign(id, release))
+      return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256Hex(bytes) === digest) ?? 'unknown'
+    }
+    if (stored === 'unknown') {
+      const mayFetch = signer?.isNetworkMirror(id.address.hostname)
+      stored = await findSigned(
+        (mayFetch ? (await releases.get(id, call)).value : await providerStore.find(id)).release,
+      )
+    }
+    // Another replica may have served the metadata.
+    if (typeof stored !== 'object' && fleet.invalidate(id)) {
+      const { value, reason } = await releases.get(id, call)
+      stored = await releases.readVerificationFile(id, digest)
+      if (stored === 'unknown') stored = await findSigned(value.release)
+      if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
+    }
+    if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
+    if (stored === 'unknown') throw unknownChecksumsError(id, digest)
+    const isSealed = sources.isSealed(id.address.hostname)
+    const refreshed = isSealed ? undefined : await releases.refresh(id, call)
+    const found = await releases.readVerificationFile(id, digest)
+    if (typeof found === 'object') return { value: found, outcome: 'miss' }
+    throw refreshed?.reason ?? verificationFilesLostError(id)
+  }
+
+  /**
+   * Clients need a signature, but network mirrors and lock files have none. The mirror signs only its responses. The
+   * record stays unsigned, so that policies, `explain` and exports do not mistake the signature for a publisher's.
+   */
+  async #sign({ address }: ReleaseId, { platforms }: ReleaseRecord): Promise<SignedChecksums | undefined> {
+    const { signer } = this.#parts
+    const files = Object.values(platforms)
+    const isLocked = files.some(({ authentication }) => 'lockFile' in authentication)
+    if (!isLocked && !signer?.isNetworkMirror(address.hostname)) return undefined
+    return await signer?.sign(new Map(files.map(({ filename, digest }) => [filename, digest])))
+  }
+
+  /** Undefined if a part of it is lost. */
+  async #read(id: PackageId, { release, published }: PackageWithRelease): Promise<PackageDownloadMetadata | undefined> {
+    const { document, signingKeys } = published
+    const checksums = getChecksumFileDigests(published)
+    for (const digest of Object.values(checksums)) {
+      if ((await this.#readBytes(id, digest)) === undefined) return undefined
+    }
+    const keys = signingKeys && (await this.#readBytes(id, signingKeys))
+    if (signingKeys !== undefined && keys === undefined) return undefined
+    const packages = published.packages && (await this.#readPackages(id, published.packages, release))
+    return { document, signingKeys: keys && parseJson(keys), packages, checksums }
+  }
+
+  async #readBytes(id: ReleaseId, digest: Sha256): Promise<Uint8Array | undefined> {
+    const bytes = await this.#parts.releases.readVerificationFile(id, digest)
+    return typeof bytes === 'object' ? bytes : undefined
+  }
+
+  /** Older versions of the mirror did not store an unsigned release's signature, even if the metadata named it. */
+  #isComplete(id: PackageId, { document, checksums }: PackageDownloadMetadata): boolean {
+    if (checksums.signature !== undefined || !isNonBlankString(document.shasums_signature_url)) return true
+    const name = formatReleaseName(id)
+    const isCompleted = this.#completed.has(name)
+    this.#completed.set(name, true)
+    return isCompleted
+  }
+
+  async #readPackages(id: PackageId, digest: Sha256, release: ReleaseRecord): Promise<JsonValue | undefined> {
+    const bytes = await this.#readBytes(id, digest)
+    if (bytes === undefined) return undefined
+    const packages = parseJson(bytes)
+    const fault = findPackagesFieldProblem(packages, {
+      platform: formatPlatform(id.platform),
+      known: await this.#knownPackages(id, release),
+      files: new Set(release.files.map(({ digest }) => digest)),
+      unproven: this.#parts.sources.isSealed(id.address.hostname) ? 'refuse' : 'pass',
+    })
+    if (fault === undefined) return packages
+    const name = formatReleaseName(id)
+    if (this.#reported.get(name) !== fault) {
+      this.#reported.set(name, fault)
+      this.#parts.log.warn(
+        { release: name, reason: fault },
+        'omitted the "packages" field of an origin from a download response',
+      )
+    }
+    return undefined
+  }
+
+  async #knownPackages(id: ReleaseId, release: ReleaseRecord): Promise<Map<string, KnownArchiveHashes>> {
+    const { providerStore, hashes } = this.#parts
+    const { archives } = await providerStore.find(id)
+    const known = new Map<string, KnownArchiveHashes>()
+    for (const [name, { digest, statedHashes }] of Object.entries(release.platforms)) {
+      const archive = archives.get(name)
+      const isCached = archive?.digest === digest
+      const h1 = isCached ? await hashes.find(digest) : undefined
+      if (isCached && h1 === undefined) hashes.ensure(digest, statedHashes, `${formatReleaseName(id)} ${name}`)
+      known.set(name, { digest, size: isCached ? archive.size : undefined, h1 })
+    }
+    return known
+  }
+}
+
+function withChecksums(document: JsonObject, { keys, sums, signature }: SignedChecksums): PackageDownloadMetadata {
+  return {
+    document: { ...document, shasums_url: 'SHA256SUMS', shasums_signature_url: 'SHA256SUMS.sig' },
+    signingKeys: { gpg_public_keys: keys.map((key) => key.document) },
+    packages: undefined,
+    checksums: { sums: assertSha256(sha256Hex(sums)), signature: assertSha256(sha256Hex(signature)) },
+  }
+}
+
+function parseJson(bytes: Uint8Array): JsonValue {
+  return JSON.parse(Buffer.from(bytes).toString('utf8'))
+}
+
+function verificationFilesLostError(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
+  const name = formatReleaseName(id)
+  const message = `${name}: the checksums or signatures of this release were lost or damaged on disk, and could not be fetched again`
+  return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
+}
+
+function unknownChecksumsError(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
+  const item = formatReleaseName(id)
+  const message =
+    `${item}: no metadata of this release references the checksums ${digest}; ` +
+    'if the release has changed since its metadata was read, run the command again'
+  return new MirrorError('NOT_CACHED', message, { item })
+}

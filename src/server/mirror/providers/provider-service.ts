@@ -1,0 +1,351 @@
+import type { JsonObject } from '../../../base/json.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { LockHashes } from '../../../terraform/protocol/lock-hashes.ts'
+import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
+import { type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
+import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
+import type { ItemUsageObserver } from '../../cache/inventory/usage-tracker.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { OpenBlob } from '../../store/blob-store.ts'
+import type { CacheEpoch } from '../epochs.ts'
+import { addValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
+import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import { type CallerView, findIfVisible, listVisibleVersions, runIfVisible } from '../view.ts'
+import { runIfListedByParent } from '../visibility/parent-listing.ts'
+import type { ArchiveCache, GetArchiveOptions, ProviderArchiveInfo } from './archive-cache.ts'
+import type { InProgressArchiveReader } from './archive-progress.ts'
+import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
+import type { PackageHashCache } from './package-hash-cache.ts'
+import type { ProviderVersionListing, ProviderVersionLists } from './provider-lists.ts'
+import type { ProviderStore } from './provider-store.ts'
+import type { ReleaseCache } from './release-cache.ts'
+import {
+  type ArchiveRecord,
+  type ChecksumFileDigests,
+  getChecksumFileDigests,
+  type ReleasePackage,
+} from './release-record.ts'
+import type { VersionDetailsCache } from './version-details.ts'
+
+/** One installable package of a version, as clients see it. */
+export interface InstallablePackage {
+  readonly platform: Platform
+  readonly digest: Sha256
+  /** Always `zh:` first; then `h1:` where it is known. */
+  readonly hashes: readonly PackageHash[]
+  /** Set until the origin has confirmed this platform. */
+  readonly derived?: true | undefined
+}
+
+/** A file in the checksums of a release. */
+export interface PublishedReleaseFile {
+  /** False for the manifest. */
+  readonly isPackage: boolean
+  /** `zh:`, and then `h1:` if this mirror has computed it. */
+  readonly hashes: readonly PackageHash[]
+}
+
+export interface ProviderServiceParts {
+  readonly providerStore: ProviderStore
+  readonly lists: ProviderVersionLists
+  readonly releases: ReleaseCache
+  readonly archives: ArchiveCache
+  readonly hashes: PackageHashCache
+  readonly downloads: DownloadMetadataReader
+  readonly details: VersionDetailsCache
+  readonly usage: ItemUsageObserver
+  readonly sources: UpstreamAvailability
+}
+
+/**
+ * The provider operations for clients, independent of the protocol. This is the only provider class that knows the
+ * caller. Each method first checks that the caller may see the version, and otherwise throws like `runIfVisible`. The
+ * underlying classes treat all callers alike.
+ */
+export class ProviderService {
+  readonly #parts: ProviderServiceParts
+
+  constructor(parts: ProviderServiceParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * The versions that a client may choose.
+   * @throws the same errors as `ProviderVersionLists.list`
+   */
+  async listVersions(
+    view: CallerView,
+    address: ProviderAddress,
+    call: RequestContext,
+  ): Promise<CacheResult<readonly Version[]>> {
+    const { providerStore, lists } = this.#parts
+    return await listVisibleVersions<readonly Version[]>(view, { kind: 'provider', address }, call, {
+      get: async () =>
+        limitToEpoch(providerStore.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
+      getVersions: (versions) => versions,
+      filter: (_, visible) => [...visible],
+    })
+  }
+
+  /**
+   * The same versions with protocols, platforms and warnings.
+   * @throws the same errors as `ProviderVersionLists.describe`
+   */
+  async describeVersions(
+    view: CallerView,
+    address: ProviderAddress,
+    call: RequestContext,
+  ): Promise<CacheResult<ProviderVersionListing>> {
+    return await listVisibleVersions(view, { kind: 'provider', address }, call, {
+      get: () => this.#parts.lists.describe(address, call),
+      getVersions: ({ versions }) => versions.map(({ version }) => version),
+      filter: ({ versions, warnings }, visible, notices) => ({
+        versions: versions.filter(({ version }) => visible.has(version)),
+        warnings: [...warnings, ...notices],
+      }),
+    })
+  }
+
+  /**
+   * The origin's descriptive details of one version.
+   * @throws the same errors as `VersionDetailsCache.get`
+   */
+  async describeVersion(view: CallerView, id: ReleaseId, call: RequestContext): Promise<CacheResult<JsonObject>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.details.get(id, call))
+    const { versions } = result.value
+    if (!view.filter?.isEnforced || !Array.isArray(versions)) return result
+    // The public registry names all other versions here too.
+    return {
+      ...result,
+      value: { ...result.value, versions: [...(await this.listVersions(view, id.address, call)).value] },
+    }
+  }
+
+  /**
+   * Lists a version's packages for all platforms, or only the cached ones if sealed. Never waits for an archive.
+   * @throws the same errors as `ReleaseCache.get`; the origin's error for a platform about which nothing else is known
+   */
+  async listPackages(
+    view: CallerView,
+    id: ReleaseId,
+    call: RequestContext,
+  ): Promise<CacheResult<readonly InstallablePackage[]>> {
+    return await this.#ifVisible(view, id, call, () => this.#listPackages(id, call))
+  }
+
+  async #listPackages(id: ReleaseId, call: RequestContext): Promise<CacheResult<readonly InstallablePackage[]>> {
+    const { providerStore, releases, hashes, sources } = this.#parts
+    const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
+    const result = await releases.get(id, call)
+    const { release, inferred, unanswered } = result.value
+    if (unanswered !== undefined) throw unanswered
+    const { archives } = await providerStore.find(id)
+    const isSealed = sources.isSealed(id.address.hostname)
+    const packages: InstallablePackage[] = []
+    let hasAllHashes = true
+    for (const [name, published] of Object.entries(release.platforms)) {
+      const isCached = archives.has(name)
+      if (isSealed && !isCached && !releases.isInBucket(id, name)) continue
+      const computed = isCached ? await hashes.find(published.digest) : undefined
+      if (isCached && computed === undefined && !findProgramByHost(id.address.hostname)) {
+        hasAllHashes = false
+        hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
+      }
+      const { digest, derived } = published
+      packages.push({ platform: parsePlatform(name), digest, derived, hashes: listHashes(published, computed) })
+    }
+    for (const [name, { digest }] of isSealed ? [] : inferred) {
+      packages.push({ platform: parsePlatform(name), digest, hashes: [toZhHash(digest)] })
+    }
+    const { isCurrent, ...rest } = result
+    return limitToEpoch(epoch, { ...rest, value: packages, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
+  }
+
+  /**
+   * The download metadata of one package, for clients that verify it themselves.
+   * @throws the same errors as `DownloadMetadataReader.get`
+   */
+  async getDownload(
+    view: CallerView,
+    id: PackageId,
+    call: RequestContext,
+  ): Promise<CacheResult<PackageDownloadMetadata>> {
+    return await this.#ifVisible(view, id, call, () => this.#parts.downloads.get(id, call))
+  }
+
+  /**
+   * SHA256SUMS or a signature, byte for byte.
+   * @throws the same errors as `DownloadMetadataReader.readChecksums`
+   */
+  async readChecksums(
+    view: CallerView,
+    id: ReleaseId,
+    digest: Sha256,
+    call: RequestContext,
+  ): Promise<CacheResult<Uint8Array>> {
+    return await this.#ifVisible(view, id, call, () => this.#parts.downloads.readChecksums(id, digest, call))
+  }
+
+  /**
+   * The SHA256SUMS that covers all platforms of a program, or its signature.
+   * @throws the same errors as `ReleaseCache.get`, `readChecksums`
+   */
+  async readProgramChecksums(
+    view: CallerView,
+    id: ReleaseId,
+    file: keyof ChecksumFileDigests,
+    call: RequestContext,
+  ): Promise<CacheResult<Uint8Array>> {
+    const { releases, downloads } = this.#parts
+    return await this.#ifVisible(view, id, call, async () => {
+      const result = await releases.get(id, call)
+      // If the release has grown, the platform that was added last has the newest files.
+      const published = Object.values(result.value.release.platforms).at(-1)
+      const digest = published && getChecksumFileDigests(published)[file]
+      if (digest === undefined) throw notCachedError(formatReleaseName(id))
+      return { ...result, value: (await downloads.readChecksums(id, digest, call)).value }
+    })
+  }
+
+  /**
+   * Opens an archive, after downloading it if necessary. The caller disposes of it.
+   * @throws the same errors as `ArchiveCache.open`
+   */
+  async openArchive(view: CallerView, id: PackageId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, call))
+    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    return result
+  }
+
+  /**
+   * Like `openArchive`, but streams a running download if its bytes may already be served.
+   * @throws the same errors as `ArchiveCache.follow`
+   */
+  async followArchive(
+    view: CallerView,
+    id: PackageId,
+    call: RequestContext,
+    options: { sized: boolean },
+  ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.follow(id, call, options))
+    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    return result
+  }
+
+  /**
+   * Returns an archive's digest and size without opening it.
+   * @throws the same errors as `ArchiveCache.describe`
+   */
+  async describeArchive(
+    view: CallerView,
+    id: PackageId,
+    call: RequestContext,
+  ): Promise<CacheResult<ProviderArchiveInfo>> {
+    return await this.#ifVisible(view, id, call, () => this.#parts.archives.describe(id, call))
+  }
+
+  /**
+   * Makes sure that an archive is cached, without opening it.
+   * @throws the same errors as `ArchiveCache.get`
+   */
+  async getArchive(view: CallerView, id: PackageId, options: GetArchiveOptions): Promise<CacheResult<ArchiveRecord>> {
+    return await this.#ifVisible(view, id, options.call, () => this.#parts.archives.get(id, options))
+  }
+
+  /**
+   * The record of an archive if it is cached.
+   * @throws the same errors as `ArchiveCache.find`
+   */
+  async findArchive(view: CallerView, id: PackageId): Promise<ArchiveRecord | undefined> {
+    return await findIfVisible(view, toItemVersion(id), () => this.#parts.archives.find(id))
+  }
+
+  /**
+   * The digest that an archive must have.
+   * @throws the same errors as `ArchiveCache.getDigest`
+   */
+  async getArchiveDigest(view: CallerView, id: PackageId, call: RequestContext): Promise<Sha256> {
+    const get = async (): Promise<CacheResult<Sha256>> => ({
+      value: await this.#parts.archives.getDigest(id, call),
+      outcome: 'hit',
+    })
+    return (await this.#ifVisible(view, id, call, get)).value
+  }
+
+  /**
+   * Every file that the origin published for a version.
+   * @throws the same errors as `listPackages`
+   */
+  async listPublishedFiles(view: CallerView, id: ReleaseId, call: RequestContext): Promise<PublishedReleaseFile[]> {
+    const { releases, hashes } = this.#parts
+    const { release } = (await this.#ifVisible(view, id, call, () => releases.get(id, call))).value
+    const files = new Map(
+      [...release.files, ...Object.values(release.platforms)].map((file) => [file.filename, file.digest]),
+    )
+    return await Promise.all(
+      Array.from(files, async ([filename, digest]) => ({
+        isPackage: filename.endsWith('.zip'),
+        hashes: [toZhHash(digest), ...((await hashes.find(digest)) ?? [])],
+      })),
+    )
+  }
+
+  /**
+   * All hashes of a cached archive, `zh:` first. Waits until `h1:` is computed.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async hashArchive({ digest, address, version, platform }: ArchiveRecord): Promise<readonly PackageHash[]> {
+    return [toZhHash(digest), ...(await this.#parts.hashes.get(digest, `${address} ${version} ${platform}`))]
+  }
+
+  /**
+   * The lock file hashes of a package. Downloads the archive if necessary.
+   * @throws the same errors as `getDownload` and `getArchive`
+   */
+  async getLockHashes(view: CallerView, id: PackageId, call: RequestContext): Promise<CacheResult<LockHashes>> {
+    const { sums } = (await this.getDownload(view, id, call)).value.checksums
+    const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, call)).value).entries
+    const { value: archive, outcome } = await this.getArchive(view, id, { call })
+    // An archive with directory entries has two `h1:` hashes. Lock files use the last, which covers only the files.
+    const h1 = (await this.hashArchive(archive)).findLast((hash) => hash.startsWith('h1:'))
+    const zh = [...(files?.values() ?? [archive.digest])].map(toZhHash)
+    const platforms = [...(files?.keys() ?? [])].flatMap((name) => /_([a-z0-9]+_[a-z0-9]+)\.zip$/.exec(name)?.[1] ?? [])
+    return { value: { h1, zh, platforms }, outcome }
+  }
+
+  /** Waits until nothing is being fetched from any origin, and stops computing hashes. */
+  async close(): Promise<void> {
+    await this.#parts.archives.idle()
+    await this.#parts.releases.idle()
+    await this.#parts.details.idle()
+    await this.#parts.lists.idle()
+    await this.#parts.hashes.close()
+  }
+
+  #ifVisible<T>(
+    view: CallerView,
+    id: ReleaseId | PackageId,
+    call: RequestContext,
+    work: () => Promise<CacheResult<T>>,
+  ) {
+    const item = toItemVersion(id)
+    return runIfVisible(view, item, call, () => runIfListedByParent(item, call, this.#parts, work))
+  }
+}
+
+function toItemVersion(id: ReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
+  return { ...id, kind: 'provider' }
+}
+
+/** Computed hashes if there are any, otherwise those that the origin states. */
+function listHashes({ digest, statedHashes }: ReleasePackage, computed: readonly PackageHash[] | undefined) {
+  return [toZhHash(digest), ...(computed ?? statedHashes.filter((hash) => hash.startsWith('h1:')))]
+}
+
+/** A result that is current at most until its epoch ends. */
+function limitToEpoch<T>(epoch: CacheEpoch, result: CacheResult<T>): CacheResult<T> {
+  return addValidityCondition(result, () => epoch.isCurrent)
+}

@@ -1,0 +1,281 @@
+import { LRUCache } from 'lru-cache'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import type { InFlightWork } from '../../../base/concurrency/single-flight.ts'
+import { isNotFoundError } from '../../../base/errors.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import { createFreshnessCheck } from '../freshness.ts'
+import { awaitOriginOrTimeout, originTimeoutError } from '../origin-wait.ts'
+import type { CacheResult, RequestContext } from '../request-context.ts'
+import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import { createReleaseFromLockFile } from './lock-file-release.ts'
+import type { LockedProviderVersion } from './locked-version.ts'
+import type { FleetReleaseSync } from './provider-fleet.ts'
+import { type ReleaseFetchParts, verifyReleaseByOriginRules } from './release-fetch.ts'
+import { type ReleasePackage, type ReleaseRecord, referencesVerificationFile } from './release-record.ts'
+import {
+  type AcceptedRelease,
+  ReleaseRecorder,
+  type ReleaseRecorderParts,
+  type ReleaseToAdopt,
+} from './release-recorder.ts'
+import {
+  type LastReleaseCheck,
+  type ReleaseCheckResult,
+  ReleaseRevalidator,
+  toOriginFetchTarget,
+} from './release-revalidator.ts'
+import { hasNoPackages, platformNotFoundError, type ReleaseState, toReleaseState } from './release-state.ts'
+
+export interface ReleaseCacheParts extends ReleaseFetchParts, ReleaseRecorderParts {
+  readonly sources: UpstreamAvailability
+  /** Counts the checks that clients wait for. */
+  readonly clientWork?: ClientFetchTracker
+  readonly fleet: FleetReleaseSync
+}
+
+/** What is published for one package, and the release that it belongs to. */
+export interface PackageWithRelease {
+  readonly release: ReleaseRecord
+  readonly published: ReleasePackage
+}
+
+/**
+ * Caches the authenticated metadata of provider versions. An expired release is revalidated with its origin, once for
+ * all callers, and served stale if the origin is slow or down.
+ */
+export class ReleaseCache {
+  readonly #parts: ReleaseCacheParts
+  readonly #recorder: ReleaseRecorder
+  readonly #checks: ReleaseRevalidator
+  /** When the origin last failed to replace the derived metadata of each release. */
+  readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
+
+  constructor(parts: ReleaseCacheParts) {
+    this.#parts = parts
+    this.#recorder = new ReleaseRecorder(parts)
+    this.#checks = new ReleaseRevalidator(parts, this.#recorder)
+  }
+
+  /**
+   * The release of one version.
+   * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
+   *   verification code if no platform could be authenticated
+   */
+  get(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
+    return this.#parts.fleet.syncAndLookUp(id, call, () => this.#get(id, call))
+  }
+
+  async #get(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
+    const { providerStore, sources, now } = this.#parts
+    const cached = await providerStore.find(id)
+    const check = this.#checks.find(id)
+    const known = cached.release === undefined ? check?.known : toReleaseState(cached.release, check?.known)
+    if (sources.isSealed(id.address.hostname)) {
+      if (known === undefined) throw notCachedError(formatReleaseName(id))
+      return { value: known, outcome: 'hit', isCurrent: always }
+    }
+    if (known !== undefined && check !== undefined) {
+      const isCurrent = createFreshnessCheck(check.at, this.#freshForMs(id, check), now)
+      const result = this.#toResult({ ...check, known }, 'hit')
+      if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
+    }
+
+    return await this.#revalidate(id, call, { known, isFrozen: cached.frozen !== undefined })
+  }
+
+  async #revalidate(
+    id: ReleaseId,
+    call: RequestContext,
+    { known, isFrozen }: { known: ReleaseState | undefined; isFrozen: boolean },
+  ): Promise<CacheResult<ReleaseState>> {
+    const { graceMs } = this.#parts.freshness()
+    const check = this.#checks.find(id)
+    const flight = this.#checks.startCheck(id, { call, documents: 'needed' })
+    if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, call)
+    // A frozen and complete release can only grow: no client waits for that.
+    if (isFrozen && known.release.complete) {
+      return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
+    }
+    // While platforms lack a response, there is no complete response to fall back to.
+    const maxWaitMs = known.unanswered === undefined ? graceMs - flight.ageMs : call.deadline.remainingMs()
+    if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, call)
+    const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
+    return this.#toResult({ known, failure: originTimeoutError(toOriginFetchTarget(id)), confirmedAt }, 'hit')
+  }
+
+  /**
+   * The metadata of one package. It is fetched from the origin if only the checksum is known so far.
+   * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; any error from `get`
+   */
+  async getPackage(id: PackageId, call: RequestContext): Promise<CacheResult<PackageWithRelease>> {
+    const name = formatPlatform(id.platform)
+    const result = await this.get(id, call)
+    const { release, problems } = await this.#ensurePackageMetadata(id, result, call)
+    const published = release.platforms[name]
+    if (published !== undefined) return { ...result, value: { release, published } }
+    const lastProblem = problems.get(name)
+    const outage = isNotFoundError(result.reason) ? undefined : result.reason
+    // During an outage, report the outage instead of an old 404 or timeout.
+    const isOutdated = isNotFoundError(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
+    const problem = isOutdated ? (outage ?? lastProblem) : (lastProblem ?? outage)
+    if (problem !== undefined) throw problem
+    if (this.#parts.sources.isSealed(id.address.hostname)) throw notCachedError(formatPackageName(id))
+    throw platformNotFoundError(id, name)
+  }
+
+  /**
+   * Fetches the origin's own metadata if it is missing. Falls back to derived metadata if the origin is slow or down.
+   */
+  async #ensurePackageMetadata(
+    id: PackageId,
+    { value, reason }: CacheResult<ReleaseState>,
+    call: RequestContext,
+  ): Promise<ReleaseState> {
+    const { sources, providerStore, freshness, now } = this.#parts
+    const name = formatPlatform(id.platform)
+    if (value.inferred.has(name)) return await this.#checks.fetchPackageMetadata(id, call)
+    if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
+    const { release, archives } = await providerStore.find(id)
+    if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
+    const key = formatReleaseName(id)
+    if (isFresh(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
+    const known = (await this.#checks.confirm(id, call)) ?? value
+    if (known.release.platforms[name]?.derived) this.#unconfirmedAt.set(key, now())
+    return known
+  }
+
+  /**
+   * Like `get`, but fetches the metadata of every platform, however fresh the release is.
+   * @throws the same errors as `get`
+   */
+  refresh(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
+    return this.#waitForResponse(id, this.#checks.startCheck(id, { call, documents: 'all' }), call)
+  }
+
+  /**
+   * Fetches the origin's current release for an operator, and fails instead of returning stale data. With `replace`, a
+   * frozen version's files may change, which replaces its cached files.
+   * @throws the same errors as `get`; `RELEASE_CHANGED` without `replace`, if files changed whose release record was
+   *   lost; `STORAGE_*` if a new generation cannot be written (the old one stays)
+   */
+  async refetch(
+    id: ReleaseId,
+    { hops, replace }: { hops: readonly string[]; replace: boolean },
+  ): Promise<AcceptedRelease> {
+    return await this.#checks.refetch(id, { hops, replace })
+  }
+
+  /**
+   * Accepts release metadata that someone else fetched, such as another mirror. It is authenticated and recorded like a
+   * response from the origin, but does not count as a check with the origin.
+   * @throws MirrorError a verification code if no platform could be authenticated; `RELEASE_CHANGED` if it changes a
+   *   frozen version; `STORAGE_*`
+   */
+  async accept(
+    address: ProviderAddress,
+    listed: ListedProviderVersion,
+    unverified: UnverifiedRelease,
+  ): Promise<ReleaseState> {
+    const id = { address, version: listed.version }
+    return await this.#record(address, listed, await verifyReleaseByOriginRules(id, unverified, this.#parts))
+  }
+
+  /**
+   * Accepts an operator's archive that matches a lock file, when the origin's metadata is unavailable.
+   * @throws MirrorError `RELEASE_CHANGED` if it changes a frozen version; `STORAGE_*`
+   */
+  async acceptFromLockFile(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
+    const { address, version, platform } = id
+    const listed = { version, spelling: version, protocols: [], platforms: [platform] }
+    await this.#record(address, listed, createReleaseFromLockFile(id, file))
+  }
+
+  /**
+   * Takes a release from another replica.
+   * @throws the same errors as `ReleaseRecorder.adopt`
+   */
+  async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
+    await this.#recorder.adopt(version, next)
+    if (next.replaces) this.#checks.forget(version.id)
+  }
+
+  /** True if the bucket of a fleet had the archive of a platform (`OS_ARCH`) at the last `get`. */
+  isInBucket(id: ReleaseId, platform: string): boolean {
+    return this.#parts.fleet.hasArchive(id, platform)
+  }
+
+  /**
+   * Reads a file that the release refers to, or did before its last change. Returns `unknown` for any other digest, and
+   * `lost` if the file is no longer stored. Does not query the origin.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async readVerificationFile(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
+    const { providerStore, blobs } = this.#parts
+    const { release } = await providerStore.find(id)
+    const unsaved = this.#checks.find(id)?.unsaved?.evidence.get(digest)
+    if (unsaved !== undefined) return unsaved
+    if (release === undefined || !referencesVerificationFile(release, digest)) return 'unknown'
+    return (await blobs.read(digest)) ?? 'lost'
+  }
+
+  /** Does not query the origin. */
+  getLastCheck(id: ReleaseId): LastReleaseCheck {
+    return this.#checks.getLastCheck(id)
+  }
+
+  /** Waits until no origin is being queried. */
+  idle(): Promise<void> {
+    return this.#checks.idle()
+  }
+
+  async #record(
+    address: ProviderAddress,
+    listed: ListedProviderVersion,
+    offered: AuthenticatedRelease,
+  ): Promise<ReleaseState> {
+    const { known, changed, unsaved } = await this.#recorder.accept(address, listed, offered)
+    if (changed?.adopted === false) throw changed.error
+    if (unsaved !== undefined) throw unsaved.error
+    return known
+  }
+
+  async #waitForResponse(
+    id: ReleaseId,
+    { done, joined }: InFlightWork<ReleaseCheckResult>,
+    { deadline }: RequestContext,
+  ): Promise<CacheResult<ReleaseState>> {
+    return this.#toResult(
+      await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id)),
+      joined ? 'coalesced' : 'miss',
+    )
+  }
+
+  #toResult(
+    { known, failure, confirmedAt }: Pick<ReleaseCheckResult, 'known' | 'failure' | 'confirmedAt'>,
+    outcome: 'hit' | 'miss' | 'coalesced',
+  ): CacheResult<ReleaseState> {
+    if (failure === undefined) return { value: known, outcome }
+    const staleForMs = Math.max(0, this.#parts.now() - confirmedAt)
+    return { value: known, outcome: 'stale', reason: failure, staleForMs }
+  }
+
+  #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheckResult): number {
+    const freshness = this.#parts.freshness(address.hostname)
+    if (unsaved !== undefined || known.unanswered !== undefined) return 0
+    if (failure !== undefined) return freshness.backOffMs
+    return known.release.complete ? freshness.freshForMs : freshness.notFoundForMs
+  }
+}
+
+/** For a sealed mirror, which contacts no origin. A top-level function, so that it keeps nothing in memory. */
+function always(): true {
+  return true
+}

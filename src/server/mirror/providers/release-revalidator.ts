@@ -1,0 +1,276 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import type { OriginFetchTarget } from '../origin-wait.ts'
+import { awaitOriginOrTimeout } from '../origin-wait.ts'
+import type { RequestContext } from '../request-context.ts'
+import type { FleetReleaseSync } from './provider-fleet.ts'
+import {
+  fetchAndVerifyPackageMetadata,
+  fetchAndVerifyRelease,
+  PLATFORM_METADATA_MAX_WAIT_MS,
+  type ReleaseFetchParts,
+  type ReleaseFetchRequest,
+} from './release-fetch.ts'
+import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
+import { getErrorsByPlatform, hasNoPackages, type ReleaseState, toReleaseState } from './release-state.ts'
+
+/** The delay before fetching metadata that no client is waiting for. */
+const DEFERRED_FETCH_DELAY_MS = 1_000
+
+/** What is known of a release since the origin was last queried for it. */
+export interface ReleaseCheckResult extends AcceptedRelease {
+  /** Why the origin could not confirm the release; `known` is then what was known before. */
+  readonly failure?: MirrorError
+  /** When the origin last confirmed what is known. Milliseconds since 1970. */
+  readonly confirmedAt: number
+  /** When the origin's checksums were fetched and matched the record. Undefined after a failure or a change. */
+  readonly comparedAt?: number
+}
+
+/** What is kept in memory of the last check with the origin. */
+export interface LastReleaseCheck {
+  /** Undefined if none succeeded since the start. */
+  readonly check: ReleaseCheckResult | undefined
+  /** Why the last check failed, if nothing was known before. `at` is in milliseconds since 1970. */
+  readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
+}
+
+/** Undefined if the origin did not respond. */
+type Confirmation = ReleaseState | 'contradicted' | undefined
+
+export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
+  /** Counts the checks that clients wait for. */
+  readonly clientWork?: ClientFetchTracker
+  readonly fleet: FleetReleaseSync
+  readonly log: Log
+}
+
+/** Queries origins for releases, once for all callers. Records the responses, and caches each release's last result. */
+export class ReleaseRevalidator {
+  readonly #parts: ReleaseRevalidatorParts
+  readonly #recorder: ReleaseRecorder
+  readonly #flights: SingleFlight<ReleaseCheckResult>
+  readonly #confirmations: SingleFlight<Confirmation>
+  /** Fetches of the metadata that the first response did not need. */
+  readonly #deferredFetches = new SingleFlight<void>()
+  /** One release of an origin at a time, so that these fetches do not exhaust its rate limit. */
+  readonly #originLimits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
+  /** The deferred fetches that are running, not those that are queued. */
+  readonly #running = new Map<string, Promise<unknown>>()
+  readonly #checks = new LRUCache<string, ReleaseCheckResult>({ max: 1_000 })
+  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 1_000 })
+
+  constructor(parts: ReleaseRevalidatorParts, recorder: ReleaseRecorder) {
+    this.#parts = parts
+    this.#recorder = recorder
+    parts.providerStore.onForgotten = (id) => this.forget(id)
+    this.#flights = new SingleFlight({ clientWork: parts.clientWork })
+    this.#confirmations = new SingleFlight({ clientWork: parts.clientWork })
+  }
+
+  /** The last check since the start. Does not query the origin. */
+  find(id: ReleaseId): ReleaseCheckResult | undefined {
+    return this.#checks.get(formatReleaseName(id))
+  }
+
+  /** Like `find`, also with the last failure. */
+  getLastCheck(id: ReleaseId): LastReleaseCheck {
+    const name = formatReleaseName(id)
+    return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
+  }
+
+  /** Drops the cached check and failure of a release. */
+  forget(id: ReleaseId): void {
+    this.#checks.delete(formatReleaseName(id))
+    this.#failures.delete(formatReleaseName(id))
+    this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
+  }
+
+  /** Waits until no origin is being queried. */
+  async idle(): Promise<void> {
+    await this.#confirmations.idle()
+    await this.#flights.idle()
+    await this.#deferredFetches.idle()
+  }
+
+  /** See `ReleaseCache.refetch`. */
+  async refetch(
+    id: ReleaseId,
+    { hops, replace }: { hops: readonly string[]; replace: boolean },
+  ): Promise<ReleaseCheckResult> {
+    const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
+    const { done } = this.#flights.run(key, (_, abandoned) =>
+      this.#fetch(id, { hops, documents: 'all', abandoned }, { replace }),
+    )
+    return await done
+  }
+
+  /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
+  startCheck(
+    id: ReleaseId,
+    { call, documents }: { call: RequestContext; documents: 'needed' | 'all' },
+  ): InFlightWork<ReleaseCheckResult> {
+    const name = formatReleaseName(id)
+    return this.#flights.run(
+      documents === 'all' ? `${name} (all)` : name,
+      (_, abandoned) => this.#check(id, { hops: call.hops, documents, abandoned }),
+      call.cancelSignal,
+    )
+  }
+
+  /** Fetches and records the metadata of a package that is known only by its digest, or joins a running fetch. */
+  async fetchPackageMetadata(id: PackageId, call: RequestContext): Promise<ReleaseState> {
+    const { hops, deadline, cancelSignal } = call
+    const running = this.#running.get(formatReleaseName(id))
+    if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
+    const { release } = await this.#parts.providerStore.find(id)
+    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return toReleaseState(release)
+    const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheckResult> => {
+      const request = { cached: await this.#parts.providerStore.find(id), hops, abandoned }
+      const first = await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'stored' }, this.#parts)
+      // The release may have new files or a new key.
+      const { listed, offered } =
+        first.offered.refused.length > 0
+          ? await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'current' }, this.#parts)
+          : first
+      const problem = getErrorsByPlatform(offered, id).get(formatPlatform(id.platform))
+      if (problem !== undefined) throw problem
+      const accepted = await this.#recorder.accept(id.address, listed, offered)
+      return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
+    }
+    const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
+    // A request that others have given up waiting for may hang, while a new one would get a response.
+    if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
+      const again = this.startCheck(id, { call, documents: 'all' })
+      return (await awaitOriginOrTimeout(again.done, deadline.signal, toOriginFetchTarget(id))).known
+    }
+    return (await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id))).known
+  }
+
+  /**
+   * Replaces a package's derived metadata with the origin's own, unless the origin is slow or down.
+   * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and the full check then times out
+   */
+  async confirm(id: PackageId, call: RequestContext): Promise<ReleaseState | undefined> {
+    const { done, ageMs } = this.#confirmations.run(
+      formatPackageName(id),
+      (_, abandoned) => this.#confirm(id, { hops: call.hops, abandoned }),
+      call.cancelSignal,
+    )
+    if (!(await settledWithin(done, this.#parts.freshness().graceMs - ageMs))) return undefined
+    const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
+    if (known !== 'contradicted') return known
+    // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
+    return (
+      await awaitOriginOrTimeout(
+        this.startCheck(id, { call, documents: 'all' }).done,
+        call.deadline.signal,
+        toOriginFetchTarget(id),
+      )
+    ).known
+  }
+
+  async #confirm(id: PackageId, request: Omit<ReleaseFetchRequest, 'documents'>): Promise<Confirmation> {
+    const cached = await this.#parts.providerStore.find(id)
+    const { listed, offered } = await fetchAndVerifyPackageMetadata(
+      id,
+      { ...request, cached, checksums: 'stored' },
+      this.#parts,
+    )
+    if (offered.absent.length + offered.refused.length > 0) return 'contradicted'
+    if (offered.packages.length === 0) return undefined
+    const accepted = await this.#recorder.accept(id.address, listed, offered)
+    // Replacing derived metadata is not a check of the release.
+    const last = accepted.changed || accepted.unsaved ? undefined : this.find(id)
+    if (last === undefined) return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at }).known
+    return this.#cacheResult(id, { ...last, known: toReleaseState(accepted.known.release, last.known) }).known
+  }
+
+  /** Fetches, in the background, the metadata that the first response did not need and that cannot be derived. */
+  #fetchDeferred(id: ReleaseId, hops: readonly string[]): void {
+    const { shutdown, log } = this.#parts
+    const { hostname } = id.address
+    const release = formatReleaseName(id)
+    const limit = this.#originLimits.get(hostname) ?? new ConcurrencyLimit(1)
+    this.#originLimits.set(hostname, limit)
+    const work = async (abandoned: AbortSignal): Promise<void> => {
+      await sleep(DEFERRED_FETCH_DELAY_MS, undefined, { signal: abandoned, ref: false })
+      if ((await this.#parts.providerStore.find(id)).release?.complete) return
+      const fetching = this.#fetch(id, { hops, documents: 'later', abandoned })
+      this.#running.set(release, fetching)
+      await fetching.finally(() => this.#running.delete(release))
+    }
+    const { done } = this.#deferredFetches.run(release, (_, abandoned) => limit.run(() => work(abandoned)), shutdown)
+    done.catch((error: unknown) => {
+      if (!shutdown.aborted) log.info({ release, err: error }, 'could not fetch all metadata of a release yet')
+    })
+  }
+
+  /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
+  async #check(id: ReleaseId, request: ReleaseFetchRequest): Promise<ReleaseCheckResult> {
+    const name = formatReleaseName(id)
+    const { now, log, providerStore } = this.#parts
+    try {
+      return await this.#fetch(id, request)
+    } catch (error) {
+      if (!isMirrorError(error) || request.abandoned.aborted) throw error
+      this.#failures.set(name, { at: now(), error })
+      const cached = await providerStore.find(id)
+      const before = this.#checks.get(name)
+      const known = cached.release === undefined ? before?.known : toReleaseState(cached.release, before?.known)
+      if (known === undefined || hasNoPackages(known)) throw error
+      // A version that was withdrawn before anyone installed it is not kept alive by its release record.
+      if (isNotFoundError(error) && cached.frozen === undefined) throw error
+      log.warn({ release: name, err: error }, 'an origin could not confirm a release; the cached one is served')
+      const confirmedAt = before?.confirmedAt ?? Date.parse(known.release.recordedAt)
+      return this.#cacheResult(id, { known, at: now(), failure: error, confirmedAt })
+    }
+  }
+
+  /** Fetches, authenticates and records the origin's current release. */
+  async #fetch(id: ReleaseId, request: ReleaseFetchRequest, { replace = false } = {}): Promise<ReleaseCheckResult> {
+    const cached = await this.#parts.providerStore.find(id)
+    const comparedAt = this.find(id)?.comparedAt ?? 0
+    const fetched = await fetchAndVerifyRelease(id, { ...request, cached, comparedAt }, this.#parts)
+    // An abandoned response may lack parts that the origin would have given.
+    request.abandoned.throwIfAborted()
+    if (fetched.unchanged !== undefined) {
+      // The response confirms a record that may have been purged since.
+      if ((await this.#parts.providerStore.find(id)).release === undefined) return await this.#fetch(id, request)
+      const at = this.#parts.now()
+      return this.#cacheResult(id, {
+        known: toReleaseState(fetched.unchanged),
+        at,
+        confirmedAt: at,
+        comparedAt: fetched.comparedAt,
+      })
+    }
+    const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace })
+    const isPartial = fetched.offered.unanswered.some(({ isDeferred }) => isDeferred)
+    if (isPartial && !accepted.known.release.complete) this.#fetchDeferred(id, request.hops)
+    const matches = accepted.changed?.adopted !== false && !accepted.unsaved && fetched.offered.packages.length > 0
+    return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
+  }
+
+  #cacheResult(id: ReleaseId, check: ReleaseCheckResult): ReleaseCheckResult {
+    this.#checks.set(formatReleaseName(id), check)
+    if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
+    this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
+    this.#parts.fleet.checked(id)
+    return check
+  }
+}
+
+export function toOriginFetchTarget(id: ReleaseId): OriginFetchTarget {
+  return { name: formatReleaseName(id), hostname: id.address.hostname }
+}

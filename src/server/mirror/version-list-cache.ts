@@ -1,0 +1,290 @@
+import { LRUCache } from 'lru-cache'
+import { createDeadline } from '../../base/concurrency/deadline.ts'
+import { type RevalidationRequest, Revalidator } from '../../base/concurrency/revalidator.ts'
+import {
+  isMirrorError,
+  isNotFoundError,
+  isRejectedByParent,
+  MirrorError,
+  type NotFoundCode,
+} from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import { isFresh } from '../../base/runtime/age.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { Platform } from '../../terraform/protocol/platform.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
+import type { MetadataCache } from '../store/metadata-cache.ts'
+import type { UpstreamRequest } from '../upstream/provider-upstream.ts'
+import type { ClientFetchTracker } from './client-fetch-tracker.ts'
+import { createFreshnessCheck, type FreshnessLookup } from './freshness.ts'
+import { createRefreshRequest } from './origin-wait.ts'
+import type { CacheResult, RequestContext } from './request-context.ts'
+import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
+import type { UpstreamAvailability } from './upstreams.ts'
+
+/** A list of versions as an origin gives it. */
+export interface OriginVersionList {
+  readonly versions: readonly {
+    readonly version: Version
+    readonly platforms?: readonly Platform[]
+    readonly publishedAt?: number | undefined
+  }[]
+  /** Entries that were left out, and why. */
+  readonly problems: readonly string[]
+}
+
+/** Times are in milliseconds since 1970. */
+export interface CachedVersionListState<List> {
+  /** The last response of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
+  readonly found:
+    | { readonly at: number; readonly list: List }
+    | { readonly at: number; readonly absent: MirrorError }
+    | undefined
+  /** Why the last refresh failed, if none has succeeded since. */
+  readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
+}
+
+/** What the lists of providers and the lists of modules have in common. */
+export interface VersionListCacheParts {
+  readonly cache: MetadataCache
+  readonly sources?: UpstreamAvailability
+  readonly freshness: FreshnessLookup
+  /** Called after a failed refresh. Until `untilMs`, this origin's lists may be served stale without querying it. */
+  readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
+  /** Called with each list from an origin before it is served. `findBefore` reads the previous list. */
+  readonly onList?: (
+    address: string,
+    list: OriginVersionList,
+    findBefore: () => Promise<OriginVersionList | undefined>,
+  ) => Promise<void>
+  /** Ends all refreshes when the process stops. */
+  readonly shutdown: AbortSignal
+  /** Counts the refreshes that clients wait for. */
+  readonly clientWork?: ClientFetchTracker
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** How to fetch and parse the version lists of one kind of item. */
+export interface VersionListFetcher<Address, List> {
+  readonly name: 'provider' | 'module'
+  readonly formatAddress: (address: Address) => string
+  /**
+   * Queries the origin.
+   * @throws MirrorError for the origin's error response; `NOT_CACHED` if the mirror is sealed
+   */
+  readonly fetch: (address: Address, request: UpstreamRequest) => Promise<List>
+  /** Reads a list back from the cache; undefined if it is not one, for example because another version wrote it. */
+  readonly parse: (stored: unknown) => List | undefined
+  /** Called when a new list or a new 404 is cached for an address. */
+  readonly onChange?: (address: Address) => void
+}
+
+const KEY_PREFIXES = { provider: 'versions', module: 'module-versions' }
+/** An unknown version causes a refresh, but only one in this time per list: a scanner must not flood the origin. */
+const FORCED_INTERVAL_MS = 5_000
+/**
+ * How long to wait for a slow origin if the old list is not enough. The rest of a request's 8 seconds is left for a
+ * fleet's bucket.
+ */
+const MISSING_VERSION_MS = 5_000
+
+/**
+ * Caches the version lists of origins. An expired list is refreshed, and served stale if the origin is slow or down. A
+ * 404 is cached briefly. An outage is never cached as a 404.
+ */
+export class VersionListCache<Address extends { readonly hostname: Hostname }, List extends OriginVersionList> {
+  readonly #parts: VersionListCacheParts
+  readonly #kind: VersionListFetcher<Address, List>
+  readonly #revalidator: Revalidator<Entry<List>>
+  /** A list may have thousands of entries: each stored object is parsed only once. */
+  readonly #parsed = new WeakMap<object, List>()
+  /** When each list was last refreshed because a version was missing. */
+  readonly #forcedAt = new LRUCache<string, number>({ max: 5_000 })
+
+  constructor(parts: VersionListCacheParts, kind: VersionListFetcher<Address, List>) {
+    this.#parts = parts
+    this.#kind = kind
+    this.#revalidator = new Revalidator(parts)
+  }
+
+  /**
+   * The list for an address, from the cache while it is fresh.
+   * @throws MirrorError the cached 404; the origin's error or `UPSTREAM_TIMEOUT` if nothing is cached
+   */
+  get(address: Address, call: RequestContext): Promise<CacheResult<List>> {
+    return this.#get(address, call, { fromMs: call.listedSince ?? 0, isEnough: () => true })
+  }
+
+  /**
+   * The entry for one version. If the cached list does not have it, the origin is queried once more.
+   * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; the cause of the outage if only a stale
+   *   list lacks it; any error from `get`
+   */
+  async getVersion(address: Address, version: Version, call: RequestContext): Promise<List['versions'][number]> {
+    const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
+    const isEnough = (list: List): boolean => list.versions.some(isWanted)
+    let result = await this.#get(address, call, { fromMs: 0, isEnough })
+    let listed = result.value.versions.find(isWanted)
+    if (listed === undefined && result.outcome === 'hit') {
+      result = await this.#get(address, call, { fromMs: this.#getForcedRefreshCutoff(address), isEnough })
+      listed = result.value.versions.find(isWanted)
+    }
+    if (listed !== undefined) return listed
+    if (result.reason !== undefined) throw result.reason
+    const name = this.#kind.formatAddress(address)
+    throw new MirrorError('VERSION_NOT_FOUND', `${name} has no version ${version} at its origin`, {
+      address: name,
+      version,
+    })
+  }
+
+  /**
+   * Fetches the origin's current list, or joins a running refresh. Never stale.
+   * @throws MirrorError the origin's error; `UPSTREAM_TIMEOUT`
+   */
+  async fetch(address: Address, call: RequestContext): Promise<List> {
+    return unwrapList((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, call))).value)
+  }
+
+  /** The cached state of a list. Does not query the origin. */
+  async peek(address: Address): Promise<CachedVersionListState<List>> {
+    const key = this.#key(address)
+    const entry = await this.#find(key)
+    return { found: entry && { at: entry.at, ...entry.found }, failure: this.#revalidator.getLastFailure(key) }
+  }
+
+  /** Waits until no refresh is running. */
+  idle(): Promise<void> {
+    return this.#revalidator.idle()
+  }
+
+  /**
+   * `fromMs` demands a list that was fetched at that time or later, if the origin can give one. Unless an old list
+   * `isEnough`, a slow origin gets more time.
+   */
+  async #get(
+    address: Address,
+    call: RequestContext,
+    { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
+  ): Promise<CacheResult<List>> {
+    const { now } = this.#parts
+    const key = this.#key(address)
+    const entry = await this.#find(key)
+    const times = { ...this.#parts.freshness(address.hostname) }
+    const { at = 0, found } = entry ?? {}
+    if (found && 'absent' in found && at >= fromMs && isFresh(now() - at, times.notFoundForMs)) throw found.absent
+    const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
+    if (at < fromMs) times.freshForMs = 0
+    if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = MISSING_VERSION_MS
+    const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, call))
+    const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
+    return { ...result, ...current, value: unwrapList(value) }
+  }
+
+  #refresh(address: Address, call: RequestContext): RevalidationRequest<Entry<List>> {
+    const parent = this.#parts.sources?.parentOf?.(address.hostname)
+    const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
+    return createRefreshRequest(call, target, (abandoned) =>
+      this.#fetchFromOrigin(address, { hops: call.hops, abandoned }),
+    )
+  }
+
+  async #fetchFromOrigin(
+    address: Address,
+    { hops, abandoned }: { hops: readonly string[]; abandoned: AbortSignal },
+  ): Promise<Entry<List>> {
+    const { freshness, shutdown, now, log, onBackOff } = this.#parts
+    const key = this.#key(address)
+    const signal = AbortSignal.any([createDeadline(freshness().refreshForMs).signal, shutdown, abandoned])
+    try {
+      const at = now()
+      using memory = new DisposableStack()
+      const list = await this.#kind.fetch(address, { signal, hops, memory })
+      const { problems } = list
+      if (problems.length > 0) {
+        const { name, formatAddress } = this.#kind
+        log.warn({ [name]: formatAddress(address), problems }, 'skipped entries in the version list of an origin')
+      }
+      await this.#parts.onList?.(this.#kind.formatAddress(address), list, async () => {
+        const found = (await this.#find(key))?.found
+        return found && 'list' in found ? found.list : undefined
+      })
+      return await this.#store(address, { at, found: { list } })
+    } catch (error) {
+      // A denial replaces the list, but is never fresh: the next request may have a new token.
+      if (isNegativeResponse(error))
+        return await this.#store(address, {
+          at: error.code === 'PARENT_DENIED' ? 0 : now(),
+          found: { absent: error },
+        })
+      if (abandoned.aborted) throw error
+      if (isMirrorError(error)) onBackOff?.(address.hostname, now() + freshness().backOffMs)
+      log.warn({ document: key, err: error }, 'could not refresh the version list of an origin')
+      throw error
+    }
+  }
+
+  async #store(address: Address, entry: Entry<List>): Promise<Entry<List>> {
+    const { at, found } = entry
+    const stored = 'list' in found ? { at, value: found.list } : { at, absent: serializeMirrorError(found.absent) }
+    await this.#parts.cache.set(this.#key(address), stored)
+    this.#kind.onChange?.(address)
+    return entry
+  }
+
+  async #find(key: string): Promise<Entry<List> | undefined> {
+    const stored = await this.#parts.cache.get(key)
+    if (typeof stored !== 'object' || stored === null || !('at' in stored) || typeof stored.at !== 'number') return
+    // A time in the future means that the clock was set back: the entry must not stay fresh until then.
+    const at = stored.at > this.#parts.now() ? 0 : stored.at
+    if ('value' in stored) {
+      const list = this.#parsed.get(stored) ?? this.#kind.parse(stored.value)
+      if (list === undefined) return undefined
+      this.#parsed.set(stored, list)
+      return { at, found: { list } }
+    }
+    const absent = 'absent' in stored ? deserializeMirrorError(stored.absent) : undefined
+    return isNegativeResponse(absent) ? { at, found: { absent } } : undefined
+  }
+
+  /** A list that lacks a version is refreshed if it predates this time: now, or a recent forced refresh. */
+  #getForcedRefreshCutoff(address: Address): number {
+    const key = this.#key(address)
+    const now = this.#parts.now()
+    const last = this.#forcedAt.get(key)
+    if (last !== undefined && isFresh(now - last, FORCED_INTERVAL_MS)) return last
+    this.#forcedAt.set(key, now)
+    return now
+  }
+
+  #key(address: Address): string {
+    const { name, formatAddress } = this.#kind
+    return `${KEY_PREFIXES[name]} ${formatAddress(address)}`
+  }
+}
+
+interface Entry<List> {
+  /** Milliseconds since 1970. */
+  readonly at: number
+  readonly found: { readonly list: List } | { readonly absent: MirrorError }
+}
+
+function unwrapList<List>({ found }: Entry<List>): List {
+  if ('absent' in found) throw found.absent
+  return found.list
+}
+
+function isNegativeResponse(
+  error: unknown,
+): error is MirrorError<NotFoundCode | 'NOT_CACHED' | 'ORIGIN_NOT_ALLOWED' | 'PARENT_DENIED'> {
+  return isNotFoundError(error) || isRejectedByParent(error)
+}
+
+/** Undefined if no list is cached. */
+export function getVersionsFromCachedList(
+  remembered: CachedVersionListState<OriginVersionList>,
+): Version[] | undefined {
+  const { found } = remembered
+  return found !== undefined && 'list' in found ? found.list.versions.map(({ version }) => version) : undefined
+}

@@ -1,0 +1,186 @@
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
+import type { Log } from '../../../base/log.ts'
+import type { TrafficTotals } from '../statistics.ts'
+import { ActivityLog } from './activity-log.ts'
+import {
+  type ActivityRecord,
+  anonymizeActivity,
+  type CallerRequestSummary,
+  HOUR_MS,
+  type HourlyTraffic,
+  type RejectedRequestSummary,
+} from './activity-record.ts'
+import { type FetchHistoryPage, type FetchHistoryQuery, queryFetchHistory } from './fetch-query.ts'
+
+const SAVE_EVERY_MS = 60_000
+/**
+ * The save delay after a fetch, if the store can append. People delete what looks unused, so a crash should not lose a
+ * fetch.
+ */
+const SAVE_FETCH_MS = 1_000
+const MAX_MESSAGE_LENGTH = 600
+
+/** Where the activity is kept. Calls must not overlap. */
+export interface ActivityStore {
+  /** True if `add` writes only the batch. */
+  readonly appends: boolean
+  /** After a failure, it is called again with the same batch, which must then count only once. */
+  add(batch: ActivityRecord): Promise<void>
+  read(): Promise<ActivityRecord>
+}
+
+export interface ActivityRecorderParts {
+  readonly store: ActivityStore
+  /** Since the start of this process. */
+  readonly totals: () => Promise<
+    TrafficTotals & {
+      readonly hitBytes: number
+      readonly evictions: { readonly items: number; readonly bytes: number }
+    }
+  >
+  /** False: nothing is recorded about callers. */
+  readonly recordsCallers: boolean
+  readonly now: () => number
+  readonly log: Log
+}
+
+type Request = Pick<CallerRequestSummary, 'item' | 'caller' | 'project'>
+
+/** Records the history that operators see. It is collected in memory, and saved at least once a minute. */
+export class ActivityRecorder {
+  readonly recordsCallers: boolean
+  readonly #parts: ActivityRecorderParts
+  readonly #serial = new KeyedMutex()
+  readonly #timer = setInterval(() => void this.#saveOrWarn(), SAVE_EVERY_MS).unref()
+  #pending = new ActivityLog()
+  /** When the last batch was taken from `#pending`. */
+  #pendingSince: number
+  #earlySaveTimer: NodeJS.Timeout | undefined
+  #isClosed = false
+  #unsaved: ActivityRecord | undefined
+  #counted: Omit<HourlyTraffic, 'at'> = {
+    responses: 0,
+    hits: 0,
+    hitBytes: 0,
+    sentBytes: 0,
+    receivedBytes: 0,
+    evictedItems: 0,
+    evictedBytes: 0,
+  }
+  #isFailing = false
+
+  constructor(parts: ActivityRecorderParts) {
+    this.#parts = parts
+    this.recordsCallers = parts.recordsCallers
+    this.#pendingSince = parts.now()
+  }
+
+  /** A caller got a version or a repository. */
+  fetched(request: Request): void {
+    if (!this.recordsCallers) return
+    this.#pending.add({ fetches: [{ ...request, ...this.#singleRequestNow() }] })
+    if (!this.#parts.store.appends || this.#isClosed) return
+    this.#earlySaveTimer ??= setTimeout(() => {
+      this.#earlySaveTimer = undefined
+      void this.#saveOrWarn()
+    }, SAVE_FETCH_MS).unref()
+  }
+
+  /** A caller got the version list of a provider, module or program, or the refs of a repository. */
+  listed(request: Request): void {
+    if (this.recordsCallers) this.#pending.add({ lists: [{ ...request, ...this.#singleRequestNow() }] })
+  }
+
+  /** A request failed, or an origin offered something that was rejected. */
+  rejected({
+    message,
+    token,
+    ...request
+  }: Request & Pick<RejectedRequestSummary, 'code' | 'message' | 'rule' | 'token' | 'requestId'>): void {
+    const who = this.recordsCallers
+      ? token && { token: token.slice(0, MAX_MESSAGE_LENGTH) }
+      : { caller: '', project: '' }
+    this.#pending.add({
+      rejections: [{ ...request, ...who, message: message.slice(0, MAX_MESSAGE_LENGTH), ...this.#singleRequestNow() }],
+    })
+  }
+
+  /**
+   * Returns the whole history. In a fleet, other replicas count up to their last save.
+   * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
+   */
+  read(): Promise<ActivityRecord> {
+    return this.#serial.run('', async () => {
+      await this.#save()
+      const record = await this.#parts.store.read()
+      const kept = this.recordsCallers ? record : anonymizeActivity(record)
+      return { ...kept, coverage: { ...kept.coverage, startedAt: kept.coverage.startedAt ?? this.#pendingSince } }
+    })
+  }
+
+  /**
+   * Lists who fetched what.
+   * @throws MirrorError `CONSTRAINT_INVALID`, `STORAGE_FAILED`, `BUCKET_*`
+   */
+  async listFetches(query: FetchHistoryQuery): Promise<FetchHistoryPage> {
+    return queryFetchHistory(await this.read(), query)
+  }
+
+  /** Saves for the last time. Never rejects. */
+  close(): Promise<void> {
+    this.#isClosed = true
+    clearInterval(this.#timer)
+    clearTimeout(this.#earlySaveTimer)
+    return this.#saveOrWarn()
+  }
+
+  #singleRequestNow(): Pick<CallerRequestSummary, 'firstAt' | 'lastAt' | 'count'> {
+    const now = this.#parts.now()
+    return { firstAt: now, lastAt: now, count: 1 }
+  }
+
+  async #saveOrWarn(): Promise<void> {
+    try {
+      await this.#serial.run('', () => this.#save())
+      this.#isFailing = false
+    } catch (error) {
+      if (!this.#isFailing) this.#parts.log.warn({ err: error }, 'could not save the history; trying again later')
+      this.#isFailing = true
+    }
+  }
+
+  async #save(): Promise<void> {
+    await this.#countTraffic()
+    const { store } = this.#parts
+    if (this.#unsaved !== undefined) await store.add(this.#unsaved)
+    this.#unsaved = undefined
+    if (this.#pending.isEmpty) return
+    if (this.recordsCallers) this.#pending.add({ coverage: { startedAt: this.#pendingSince } })
+    this.#unsaved = this.#pending.toRecord()
+    this.#pending = new ActivityLog()
+    this.#pendingSince = this.#parts.now()
+    await store.add(this.#unsaved)
+    this.#unsaved = undefined
+  }
+
+  /** Takes the traffic from the metrics, so that requests do no extra work for it. */
+  async #countTraffic(): Promise<void> {
+    const { answers, hitBytes, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
+    const responses = Object.values(answers).reduce((sum, count) => sum + count, 0)
+    const hits = (answers.hit ?? 0) + (answers.coalesced ?? 0)
+    const total = {
+      responses,
+      hits,
+      hitBytes,
+      sentBytes,
+      receivedBytes,
+      evictedItems: evictions.items,
+      evictedBytes: evictions.bytes,
+    }
+    const hour = { ...total, at: Math.floor(this.#parts.now() / HOUR_MS) * HOUR_MS }
+    for (const key of Object.keys(total) as (keyof typeof total)[]) hour[key] -= this.#counted[key]
+    this.#counted = total
+    // Health checks alone must not cause writes.
+    if (hour.responses + hour.receivedBytes + hour.evictedItems > 0) this.#pending.add({ hours: [hour] })
+  }
+}

@@ -1,0 +1,213 @@
+import { posix } from 'node:path'
+import { LRUCache } from 'lru-cache'
+import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
+import { getOrCompute } from '../../../base/get-or-compute.ts'
+import type { Log } from '../../../base/log.ts'
+import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
+import { startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
+import { getParentPath, joinSourcePath } from '../../../terraform/hcl/source-tree.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import {
+  formatRepositoryAddress,
+  parseRepositoryModuleCall,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
+import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import type { ModuleConfigFiles } from '../../mirror/modules/module-calls-reader.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
+import { createCancelableContext } from '../../mirror/request-context.ts'
+import { notCachedError } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import { repositoryNotServedError } from '../../mirror/view.ts'
+import type { GitRefLookupResult } from '../../upstream/git-repository-store.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import type { WantedListEntry } from '../wanted/wanted-entry.ts'
+import { WarmCoverageTracker } from '../warm/coverage.ts'
+import { ModuleCallWalker, type ModuleCallWalkerParts } from '../warm/module-walk.ts'
+import type { JobItemFailure } from '../warm/outcomes.ts'
+import type { ModuleToWarm, RepositoryToWarm } from '../warm/parsed-warm-request.ts'
+import { intersectRequestedVersions, type RequestedVersion } from '../warm/requested-version.ts'
+import type { WarmStrategy } from '../warm/warm-strategy.ts'
+import { WarmedGitRefTracker } from '../warm/warmed-refs.ts'
+import type { AvailableVersionIndex } from './available-versions.ts'
+
+/** How many modules and commits keep their parsed files in memory. */
+const MAX_OPEN = 50
+
+/** Something that another transfer can bring. `version` is a constraint or a ref. */
+export type MissingDependency = Pick<WantedListEntry, 'address' | 'version' | 'platform' | 'directory'>
+
+/** What `init` needs for one module call, with all that it calls. */
+export interface ModuleCallRequirements {
+  /** By full address. */
+  readonly providers: ReadonlyMap<string, RequestedVersion>
+  /** The modules and git refs that are not available. */
+  readonly missing: readonly MissingDependency[]
+  /** Other failures, such as a source that is not mirrored, by the item that failed. */
+  readonly failures: ReadonlyMap<string, JobItemFailure>
+  /** Sentences about what could not be followed. */
+  readonly problems: readonly string[]
+}
+
+/** What clients got before an import, by address: each ref with its commit, or each version. */
+export type VersionsBeforeImport = ReadonlyMap<string, ReadonlyMap<string, string>>
+
+interface ReadOptions {
+  readonly client: TerraformOrTofu
+  /** The commit of the repository, or the digest of a module that follows a branch. */
+  readonly state: string
+  /** Nested calls prefer these. */
+  readonly earlier?: VersionsBeforeImport | undefined
+}
+
+export interface CachedRequirementsReaderParts extends Pick<ModuleCallWalkerParts, 'calls'> {
+  readonly modules: Pick<ModuleService, 'find' | 'get'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: RepositoryOperations | undefined
+  readonly defaultOrigin: Hostname
+  readonly view: CallerView
+  readonly log: Log
+}
+
+/** Walks modules like `warm` on a sealed mirror: it picks among the available versions, and updates no repository. */
+export class CachedRequirementsReader {
+  readonly #parts: CachedRequirementsReaderParts
+  readonly #available: AvailableVersionIndex
+  readonly #signal: AbortSignal
+  readonly #modules = new LRUCache<string, Promise<ModuleConfigFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #commits = new LRUCache<string, Promise<CommitConfigFiles>>({ max: MAX_OPEN })
+  readonly #refs = new Map<string, Promise<GitRefLookupResult | undefined>>()
+
+  constructor(parts: CachedRequirementsReaderParts, available: AvailableVersionIndex, signal: AbortSignal) {
+    this.#parts = parts
+    this.#available = available
+    this.#signal = signal
+  }
+
+  /**
+   * Lists a module's directories that have configuration files.
+   * @throws the same errors as `ModuleService.get`
+   */
+  async listDirectories(id: ModuleId, digest: string): Promise<readonly string[]> {
+    const record = await this.#findRecord(id, digest)
+    return (record && (await this.#open(record)))?.directories ?? []
+  }
+
+  /**
+   * Lists the directories whose configuration files differ between two commits, including in submodules.
+   * @throws GitFailed, MirrorError
+   */
+  async listChangedDirectories(address: RepositoryAddress, commits: readonly [string, string]): Promise<string[]> {
+    const paths = (await this.#parts.repositories?.diff(address, commits, this.#signal)) ?? []
+    const directories = [
+      ...new Set(paths.filter((path) => getTerraformFileKind(posix.basename(path)) === 'module').map(getParentPath)),
+    ]
+    const sides = await Promise.all(commits.map((commit) => this.#openCommit(address, commit)))
+    for (const files of sides) await files.preload(directories)
+    for (const path of paths) {
+      const [from, to] = sides.map(({ tree }) => parseRepositoryModuleCall(tree.files.submoduleSource?.(path) ?? ''))
+      if (from?.ref === undefined) continue
+      // The walk reports a submodule or a commit that is missing.
+      const inner = await this.listChangedDirectories(from.address, [from.ref, to?.ref ?? from.ref]).catch(() => [])
+      directories.push(path, ...inner.map((directory) => joinSourcePath(path, directory)))
+    }
+    return [...new Set(directories)]
+  }
+
+  /** @throws the reason of the signal */
+  async read(module: ModuleToWarm | RepositoryToWarm, options: ReadOptions): Promise<ModuleCallRequirements> {
+    const { client, state } = options
+    const { defaultOrigin, log } = this.#parts
+    const signal = this.#signal
+    const missing: MissingDependency[] = []
+    const failures = new Map<string, JobItemFailure>()
+    const work: WarmStrategy = {
+      signal,
+      log,
+      coverage: new WarmCoverageTracker({ trees: [], notCovered: [] }),
+      refs: new WarmedGitRefTracker(),
+      each: (items, visit) => forEachConcurrently(items, { concurrency: 1, signal }, visit),
+      recordFailure: (item, failure) => void (failure.code === 'NOT_CACHED' || failures.set(item, failure)),
+      repository: async () => true,
+      module: (id) => this.#findRecord(id, state),
+      packages: async () => undefined,
+    }
+    const parts = this.#walkParts(module, options, missing)
+    const trees = await new ModuleCallWalker(parts, { work, follows: true, needsLfs: true }).walk([
+      { module, reading: startRequirementScan({ client, defaultOrigin, signal }) },
+    ])
+    const required = trees.flatMap((tree) => tree.unlocked())
+    return {
+      providers: new Map(
+        required.map(({ address, wanted }) => [formatProviderAddress(address), intersectRequestedVersions(wanted)]),
+      ),
+      missing,
+      failures,
+      problems: work.coverage.report(new Map()).notCovered.map(({ reason }) => reason),
+    }
+  }
+
+  #walkParts(top: object, { state, earlier }: ReadOptions, missing: MissingDependency[]): ModuleCallWalkerParts {
+    const { repositories } = this.#parts
+    const failAsMissing = (item: MissingDependency): never => {
+      missing.push(item)
+      throw notCachedError(item.address)
+    }
+    return {
+      calls: { open: (record) => this.#open(record) },
+      versionResolver: {
+        module: async ({ address: parsed, wanted, subfolder }) => {
+          const address = formatModuleAddress(parsed)
+          const matching = this.#available.versionsOf(address, wanted.constraint)
+          const newest = matching.findLast((version) => earlier?.get(address)?.has(version)) ?? matching.at(-1)
+          return newest ?? failAsMissing({ address, version: wanted.text, directory: subfolder })
+        },
+      },
+      repositories: repositories && {
+        ...repositories,
+        findOutage: async () => undefined,
+        findCommit: async (address, call, signal) => {
+          const repository = formatRepositoryAddress(address)
+          const { ref = DEFAULT_GIT_REF, subfolder } = call
+          const commit = call === top ? state : earlier?.get(repository)?.get(ref)
+          const found = commit
+            ? { ref, commit, isInClone: true }
+            : await getOrCompute(this.#refs, `${repository} ${ref}`, () =>
+                repositories.findCachedCommit(address, ref, signal),
+              )
+          return found
+            ? { ...found, repository }
+            : failAsMissing({ address: repository, version: ref, directory: subfolder })
+        },
+        openFiles: (address, { commit }) => this.#openCommit(address, commit),
+      },
+    }
+  }
+
+  /** The module may be only in a fleet's bucket, or in an in-house directory. */
+  async #findRecord(id: ModuleId, digest: string | undefined): Promise<ModuleRecord | undefined> {
+    const { modules, view } = this.#parts
+    if ((await modules.find(view, id)) === undefined) await modules.get(view, id, createCancelableContext(this.#signal))
+    const record = await modules.find(view, id)
+    return record && { ...record, state: record.earlier.find((state) => state.digest === digest) ?? record.state }
+  }
+
+  #openCommit(address: RepositoryAddress, commit: string): Promise<CommitConfigFiles> {
+    const open = () =>
+      this.#parts.repositories?.openFiles(address, { ref: commit, commit }, this.#signal) ??
+      Promise.reject(repositoryNotServedError(address))
+    return getOrCompute(this.#commits, `${formatRepositoryAddress(address)} ${commit}`, open)
+  }
+
+  #open(record: ModuleRecord): Promise<ModuleConfigFiles | null | undefined> {
+    return getOrCompute(this.#modules, `${record.address} ${record.version} ${record.state.digest}`, () =>
+      this.#parts.calls.open(record),
+    )
+  }
+}

@@ -1,0 +1,94 @@
+import { getVersionNumbers } from '../../../terraform/protocol/versions/version.ts'
+import { lowestPossibleVersion, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from '../warm/requested-version.ts'
+import type { AvailableVersionIndex } from './available-versions.ts'
+import type { MissingDependency, ModuleCallRequirements } from './cached-requirements.ts'
+
+/** What a change means for roots that worked before it. */
+export interface TransferFinding {
+  readonly reason: string
+  /** `notice`: nothing is missing. `unchecked`: the effect is unknown. */
+  readonly kind: 'gap' | 'notice' | 'unchecked'
+  /** What would close the gap. */
+  readonly missing?: MissingDependency
+}
+
+/**
+ * Returns the `platforms` on which a module call can be installed. Assumes that clients can reach unmirrored sources.
+ */
+export function findInstallablePlatforms(
+  { providers, missing, failures }: ModuleCallRequirements,
+  platforms: readonly string[],
+  available: AvailableVersionIndex,
+): string[] {
+  if (missing.length > 0 || [...failures.values()].some(({ outcome }) => outcome !== 'refused')) return []
+  const ofProviders = Array.from(providers, ([address, { constraint }]) =>
+    available.platformsOf(address, available.versionsOf(address, constraint)),
+  )
+  return platforms.filter((platform) => ofProviders.every((cached) => cached.has(platform)))
+}
+
+/** What a call lacks on the platforms where it worked before. Each reason continues a sentence about the call. */
+export function* compareModuleRequirements(
+  { before, after }: { readonly before: ModuleCallRequirements; readonly after: ModuleCallRequirements },
+  platforms: readonly string[],
+  available: AvailableVersionIndex,
+): Generator<TransferFinding> {
+  yield* compareCalls(before, after)
+  for (const [address, wanted] of after.providers) {
+    const earlier = before.providers.get(address)
+    if (earlier?.text === wanted.text) continue
+    yield* checkProvider({ address, wanted }, platforms, available)
+    const rejected = available
+      .versionsOf(address, earlier?.constraint)
+      .findLast((each) => !satisfiesConstraint(each, wanted.constraint))
+    if (rejected === undefined) continue
+    yield {
+      kind: 'notice',
+      reason: `needs ${address} ${wanted.text}, so roots that lock or require ${rejected} must upgrade`,
+    }
+    // Many roots stay within one major version, so a higher one does not help them.
+    const sameMajor = intersectRequestedVersions([
+      wanted,
+      parseRequestedVersion(`~> ${getVersionNumbers(rejected)[0]}.0`, 'provider'),
+    ])
+    const hasMatch = available.versionsOf(address, wanted.constraint).length > 0
+    const used = platforms.filter((platform) => available.platformsOf(address, [rejected]).has(platform))
+    if (hasMatch && lowestPossibleVersion(sameMajor.constraint))
+      yield* checkProvider({ address, wanted: sameMajor }, used, available)
+  }
+}
+
+function checkProvider(
+  { address, wanted }: { address: string; wanted: RequestedVersion },
+  platforms: readonly string[],
+  available: AvailableVersionIndex,
+): TransferFinding[] {
+  const chosen = available.versionsOf(address, wanted.constraint).slice(-1)
+  const cached = available.platformsOf(address, chosen)
+  return platforms.flatMap((platform) =>
+    cached.has(platform) ? [] : toGapFinding({ address, version: chosen[0] ?? wanted.text, platform }),
+  )
+}
+
+function compareCalls(
+  before: ModuleCallRequirements,
+  { missing, failures, problems }: ModuleCallRequirements,
+): TransferFinding[] {
+  const failed = [...failures].flatMap(([item, { reason }]) =>
+    before.failures.has(item) ? [] : `${item} fails: ${reason}`,
+  )
+  const unknown =
+    problems.length > before.problems.length ? problems.filter((each) => !before.problems.includes(each)) : []
+  const others = [...failed, ...unknown.map((reason) => `is not covered: ${reason}`)]
+  return [...missing.map(toGapFinding), ...others.map((reason): TransferFinding => ({ kind: 'gap', reason }))]
+}
+
+function toGapFinding(missing: MissingDependency): TransferFinding {
+  const { address, version, platform } = missing
+  return {
+    kind: 'gap',
+    reason: `needs ${address} ${version}${platform ? ` for ${platform}` : ''}, which is missing`,
+    missing,
+  }
+}

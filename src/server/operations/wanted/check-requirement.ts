@@ -1,0 +1,255 @@
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { LOCK_FILE_NAME } from '../../../terraform/hcl/lock-file.ts'
+import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import {
+  formatItemAddress,
+  formatItemName,
+  type ItemAddress,
+  type ItemVersion,
+  parseFullItemAddress,
+} from '../../../terraform/protocol/item-address.ts'
+import { formatNearestVersions } from '../../../terraform/protocol/missing-version.ts'
+import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
+import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  formatVersionConstraint,
+  lowestPossibleVersion,
+  newestMatchingVersion,
+  satisfiesConstraint,
+  type VersionConstraint,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
+import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
+import type { PackageId } from '../../cache/item-name.ts'
+import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import type { ProviderService } from '../../mirror/providers/provider-service.ts'
+import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
+import type { CacheResult, RequestContext } from '../../mirror/request-context.ts'
+import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import {
+  addressOrVersionNotFoundError,
+  formatAddressAndVersion,
+  formatTooNewNotice,
+  HiddenByPolicy,
+  isTooNewError,
+} from '../../mirror/visibility/not-found-errors.ts'
+import { isViolationEnforced, type PolicyViolation } from '../../policy/policy.ts'
+import { cachedRefLacksDirectory, type GitModuleCall, type RepositoryFileReader } from './lacks-directory.ts'
+
+/** Unlike the reason of a policy violation, these messages reveal no pattern and no key. */
+const CAUSES: Partial<Record<PolicyViolation['rule'], string>> = {
+  preReleases: 'is a pre-release, and the policy of this mirror denies pre-releases',
+  signers: 'is not signed by a key that the policy of this mirror accepts',
+}
+const ASK_FOR_IMPORT = "Ask the mirror's operator to import it."
+
+interface Denial {
+  readonly item: ItemVersion
+  readonly violations: readonly PolicyViolation[]
+  /** The version may not exist. It stands for a constraint that the policy denies as a whole. */
+  readonly isSample: boolean
+}
+
+/** What a failed `init` needed of one provider or module. */
+export interface FailedInitRequirement {
+  readonly item: ItemAddress
+  readonly constraint: VersionConstraint
+  readonly platform: Platform | undefined
+  /** The hashes in the lock file, if they may be the cause. */
+  readonly hashes: readonly string[]
+}
+
+export interface RequirementCheckParts {
+  readonly providers: ProviderService
+  readonly modules: ModuleService
+  readonly repositories?: GitRepositoryService | undefined
+  readonly repositoryFiles?: RepositoryFileReader | undefined
+  readonly sources: UpstreamAvailability
+}
+
+/**
+ * Returns the version that a caller gets for a requirement. Uses only lists and archives that the client has just
+ * requested.
+ * @throws MirrorError that explains why there is no such version. An item that a policy hides completely gets the same
+ *   error as a nonexistent item, just as its version list does.
+ */
+export async function checkInitRequirement(
+  view: CallerView,
+  requirement: FailedInitRequirement,
+  call: RequestContext,
+  parts: RequirementCheckParts,
+): Promise<Version> {
+  const { item, constraint, platform } = requirement
+  const address = formatItemAddress(item)
+  const wanted = formatVersionConstraint(constraint) || '(any release)'
+  const name = `${address} ${wanted}`
+  const offered = await listVersions(view, item, call, parts).catch(async (error: unknown) => {
+    // If all versions are too new, the error names the next one, which may not be the one that is needed.
+    if (isTooNewError(error)) return { value: [], reason: undefined }
+    if (!isMirrorError(error)) throw error
+    throw withAdvice(
+      error,
+      name,
+      view,
+      error.code === 'NOT_CACHED' ? await suggestAlternativeAddress(view, requirement, call, parts) : '',
+    )
+  })
+  const version = newestMatchingVersion(offered.value, constraint)
+  if (version !== undefined) {
+    if (item.kind === 'provider' && platform !== undefined)
+      await checkPackage(view, { address: item.address, version, platform }, requirement.hashes, call, parts)
+    return version
+  }
+  const isSealed = parts.sources.isSealed(item.address.hostname)
+  const nearest = formatNearestVersions(offered.value, constraint)
+  const denial = await findDenial(view, requirement, call, parts)
+  if (denial !== undefined) throw denied(denial, denial.isSample ? name : formatAddressAndVersion(denial.item), nearest)
+  // The list is outdated.
+  if (offered.reason !== undefined) throw withAdvice(offered.reason, name, view)
+  if (offered.value.some((each) => isPrerelease(each) && wanted.includes(each))) {
+    const message = `${name} matches no version, because a pre-release must be required exactly; this mirror offers ${nearest}.`
+    throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
+  }
+  if (isSealed) {
+    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestAlternativeAddress(view, requirement, call, parts)}`
+    throw new MirrorError('NOT_CACHED', message, { item: name })
+  }
+  const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, or try again later if it was just released.`
+  throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
+}
+
+/**
+ * The client itself reports a missing ref or directory, but not that a sealed mirror's copy may be too old for it.
+ * @throws MirrorError `NOT_CACHED`, or the same errors as `GitRepositoryService.find`
+ */
+export async function assertSealedMirrorHasRef(
+  view: CallerView,
+  call: GitModuleCall,
+  signal: AbortSignal,
+  { repositories, repositoryFiles, sources }: RequirementCheckParts,
+): Promise<void> {
+  const { address: requested, ref, directory } = call
+  if (repositories === undefined || !sources.isSealed(requested.host)) return
+  const item = formatRepositoryAddress(requested)
+  const isThere = await repositories
+    .hasRef(view, await repositories.find(view, requested), ref, signal)
+    .catch((error: unknown) => {
+      throw isMirrorError(error) ? withAdvice(error, item, view) : error
+    })
+  if (isThere && !(await cachedRefLacksDirectory(repositoryFiles, call, signal))) return
+  const missing = isThere
+    ? `directory ${directory} in ${ref === DEFAULT_GIT_REF ? 'its default branch' : ref}`
+    : `ref ${ref}`
+  const message = `the copy of ${item} on this sealed mirror has no ${missing}. Ask the mirror's operator to import a newer copy.`
+  throw new MirrorError('NOT_CACHED', message, { item })
+}
+
+/** Rewords a version list's error for developers. Uses only the code, so that hidden and missing items look alike. */
+function withAdvice(error: MirrorError, name: string, { filter }: CallerView, hint = ''): MirrorError {
+  const { code, fields, cause } = error
+  if (code === 'NOT_CACHED') {
+    const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. Check its name, or ask the mirror's operator to import it.${hint}`
+    return new MirrorError(code, message, { item: name }, cause)
+  }
+  if (!code.startsWith('UPSTREAM_')) return error
+  const message = `the mirror cannot look up ${name} at its registry: ${error.message}. Try again later, or ask the mirror's operator.`
+  return new MirrorError(code, message, fields, cause)
+}
+
+/**
+ * Returns a hint if the item is available from the other client's registry, or a module in another letter case.
+ * Otherwise returns an empty string.
+ */
+async function suggestAlternativeAddress(
+  view: CallerView,
+  { item, constraint }: FailedInitRequirement,
+  call: RequestContext,
+  parts: RequirementCheckParts,
+): Promise<string> {
+  const { hostname } = item.address
+  const registries = Object.values(DEFAULT_REGISTRIES)
+  const hosts = registries.includes(hostname) ? registries.filter((host) => host !== hostname) : []
+  const spellings = item.kind === 'module' ? await parts.modules.listCaseVariants(item.address) : []
+  const alternatives = [
+    ...spellings.map((address): ItemAddress => ({ kind: 'module', address })),
+    ...hosts.map((host) => parseFullItemAddress(formatItemAddress(item).replace(hostname, host))),
+  ]
+  for (const alternative of alternatives.filter(({ address }) => parts.sources.isSealed(address.hostname))) {
+    const { value = [] } = (await listVersions(view, alternative, call, parts).catch(() => undefined)) ?? {}
+    if (newestMatchingVersion(value, constraint) === undefined) continue
+    const why =
+      alternative.address.hostname === hostname
+        ? 'which differs in letter case; write the source that way'
+        : 'but Terraform and OpenTofu use different registries; "warm --for" selects the client'
+    return ` The mirror has ${formatItemAddress(alternative)}, ${why}.`
+  }
+  return ''
+}
+
+function listVersions(
+  view: CallerView,
+  { kind, address }: ItemAddress,
+  call: RequestContext,
+  { providers, modules }: RequirementCheckParts,
+): Promise<CacheResult<readonly Version[]>> {
+  return kind === 'provider' ? providers.listVersions(view, address, call) : modules.listVersions(view, address, call)
+}
+
+/** The hidden version that explains best why nothing matches: one that only has to wait, or else the newest. */
+async function findDenial(
+  view: CallerView,
+  { item, constraint }: FailedInitRequirement,
+  call: RequestContext,
+  parts: RequirementCheckParts,
+): Promise<Denial | undefined> {
+  const { filter } = view
+  if (!filter?.isEnforced) return undefined
+  const { value: all } = await listVersions({ ...view, filter: undefined }, item, call, parts)
+  const allowed = filter.narrowConstraint(item, constraint)
+  // A sealed mirror does not know which other versions exist. If the policy would allow one, it is only missing.
+  const mayBeMissing = allowed !== undefined && parts.sources.isSealed(item.address.hostname)
+  const matching = all.filter((version) => satisfiesConstraint(version, mayBeMissing ? allowed : constraint))
+  const sample = matching.length === 0 && allowed === undefined ? lowestPossibleVersion(constraint) : undefined
+  const denials = [...(await filter.evaluateVersions(item, sample ? [sample] : matching))]
+    .map(([version, objections]) => ({
+      item: { ...item, version },
+      violations: objections.filter(isViolationEnforced),
+      isSample: version === sample,
+    }))
+    .filter(({ violations }) => violations.length > 0)
+  return denials.find(({ violations }) => violations.every(({ until }) => until !== undefined)) ?? denials.at(-1)
+}
+
+function denied({ item, violations }: Denial, name: string, nearest: string): MirrorError {
+  const permanent = violations.find(({ until }) => until === undefined)
+  const cause = permanent && (CAUSES[permanent.rule] ?? 'is banned by the policy of this mirror')
+  const message = cause
+    ? `${name} ${cause}. The mirror offers ${nearest}. Use an allowed version, or ask the mirror's operator.`
+    : `${formatTooNewNotice(item, Math.max(...violations.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`
+  const [violation] = permanent ? [permanent] : violations
+  return addressOrVersionNotFoundError(item, message, violation && new HiddenByPolicy(violation))
+}
+
+async function checkPackage(
+  view: CallerView,
+  id: PackageId,
+  locked: readonly string[],
+  call: RequestContext,
+  { providers, sources }: RequirementCheckParts,
+): Promise<void> {
+  const name = formatAddressAndVersion({ ...id, kind: 'provider' })
+  const platform = formatPlatform(id.platform)
+  if (sources.isSealed(id.address.hostname)) {
+    const cached = (await providers.listPackages(view, id, call)).value.map((each) => formatPlatform(each.platform))
+    const message = `${name} is not on this sealed mirror for ${platform}, only for ${cached.join(', ')}. ${ASK_FOR_IMPORT}`
+    if (!cached.includes(platform))
+      throw new MirrorError('NOT_CACHED', message, { item: formatItemName({ ...id, kind: 'provider' }) })
+  }
+  if (locked.length === 0) return
+  const hashes = await providers.hashArchive((await providers.getArchive(view, id, { call })).value)
+  if (hashes.some((hash) => locked.includes(hash))) return
+  const reason = `${name} for ${platform} matches no hash in ${LOCK_FILE_NAME}`
+  const message = `${reason}. If that file was written on another platform, run "terramirror lock --platform ${platform}" and commit the result.`
+  throw new MirrorError('CONFIGURATION_FILE_INVALID', message, { file: LOCK_FILE_NAME, reason })
+}

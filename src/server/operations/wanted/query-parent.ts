@@ -1,0 +1,54 @@
+import { formatItemAddress, type ItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { EXPLAIN_GIT_REF_PATH, EXPLAIN_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
+import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
+import type { ParentMirror } from '../../upstream/parent-upstream.ts'
+import type { RequirementCheckParts } from './check-requirement.ts'
+
+/** A sidecar forwards the queries of `exec` to its parent, which knows the cause of a miss and has the wanted list. */
+
+/** `exec` waits five seconds. */
+const LIMIT_MS = 3_000
+
+interface ParentRequest {
+  /** Includes the leading `?`. */
+  readonly query: string
+  readonly hops: readonly string[]
+}
+
+/** Does nothing without a parent. @throws MirrorError `ORIGIN_NOT_ALLOWED`; the parent's error */
+export async function queryParentForItem(
+  view: CallerView,
+  item: ItemAddress,
+  request: ParentRequest,
+  parts: RequirementCheckParts,
+): Promise<void> {
+  const parent = parts.sources.parentOf?.(item.address.hostname)
+  if (parent === undefined || view.filter?.allowsAddress(item) === false) return
+  assertItemOriginServed(view, item)
+  await queryParent(parent, EXPLAIN_VERSION_PATH + encodeURI(formatItemAddress(item)), request, view)
+}
+
+/** Like `queryParentForItem`, for a ref of a git repository. */
+export async function queryParentForRef(
+  view: CallerView,
+  address: RepositoryAddress,
+  request: ParentRequest,
+  parts: RequirementCheckParts,
+): Promise<void> {
+  const parent = parts.sources.parentOf?.(address.host)
+  if (parent && (await parts.repositories?.find(view, address)))
+    await queryParent(parent, EXPLAIN_GIT_REF_PATH, request, view)
+}
+
+async function queryParent(
+  parent: ParentMirror,
+  path: string,
+  { query, hops }: ParentRequest,
+  { filter }: CallerView,
+): Promise<void> {
+  await parent.assertHas(path + query, { signal: AbortSignal.timeout(LIMIT_MS), hops }).catch((error: unknown) => {
+    // The parent's message would distinguish what is missing from what the sidecar's own policy hides.
+    if (!filter?.isEnforced) throw error
+  })
+}

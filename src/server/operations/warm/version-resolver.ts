@@ -1,0 +1,148 @@
+import { LRUCache } from 'lru-cache'
+import { isMirrorError, isNotFoundError, MirrorError } from '../../../base/errors.ts'
+import { getOrCompute } from '../../../base/get-or-compute.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { findEquivalentVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  ANY_VERSION,
+  findExactVersion,
+  newestMatchingModuleVersion,
+  newestMatchingVersion,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
+import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import { retryWhileOriginBusy } from '../../mirror/origin-wait.ts'
+import type { ProviderService } from '../../mirror/providers/provider-service.ts'
+import { type CacheResult, createCancelableContext } from '../../mirror/request-context.ts'
+import { notCachedError, type UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { ModuleToWarm } from './parsed-warm-request.ts'
+import { LATEST_STABLE_VERSION, type RequestedVersion } from './requested-version.ts'
+import type { WarmStrategy } from './warm-strategy.ts'
+
+/** How long a slow origin gets before its last list is used. */
+const SLOW_MS = 5_000
+/** How long a job reuses a list. After that, it notices a changed policy or the end of an outage. */
+const REUSE_MS = 30_000
+
+type Work = Pick<WarmStrategy, 'signal' | 'coverage'>
+type Listed = CacheResult<readonly Version[]>
+
+export interface WarmVersionResolverParts {
+  readonly providers: Pick<ProviderService, 'listVersions'>
+  readonly modules: Pick<ModuleService, 'listVersions'>
+  readonly view: CallerView
+  /** What clients see under the current global policy. */
+  readonly clientView?: () => CallerView | undefined
+  readonly sources: UpstreamAvailability
+  readonly now: () => number
+}
+
+/** Lists the versions that a view shows. */
+type ListVersions = (view: CallerView, listedSince?: number) => Promise<Listed>
+
+/**
+ * Chooses the versions of one job as a client of this mirror would. A version that the global policy hides is chosen
+ * only if no other one matches.
+ */
+export class WarmVersionResolver {
+  readonly #parts: WarmVersionResolverParts
+  readonly #startedAt: number
+  readonly #lists = new LRUCache<string, Promise<Listed>>({ max: 500, ttl: REUSE_MS, noUpdateTTL: true })
+
+  constructor(parts: WarmVersionResolverParts) {
+    this.#parts = parts
+    this.#startedAt = parts.now()
+  }
+
+  /**
+   * Returns the provider version that Terraform would choose.
+   * @throws MirrorError `VERSION_NOT_FOUND` with the newest version in its message, `NOT_CACHED` if sealed, or any
+   *   error from `listVersions`
+   */
+  async provider(address: ProviderAddress, wanted: RequestedVersion, work: Work): Promise<Version> {
+    const list: ListVersions = (view, listedSince = 0) =>
+      this.#parts.providers.listVersions(view, address, { ...createCancelableContext(work.signal), listedSince })
+    return await this.#choose(formatProviderAddress(address), list, wanted, newestMatchingVersion, work)
+  }
+
+  /** Like `provider`, for a module, and with the same errors. */
+  async module({ address, wanted }: ModuleToWarm, work: Work): Promise<Version> {
+    const list: ListVersions = (view, listedSince = 0) =>
+      this.#parts.modules.listVersions(view, address, { ...createCancelableContext(work.signal), listedSince })
+    return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModuleVersion, work)
+  }
+
+  async #choose(
+    name: string,
+    list: ListVersions,
+    wanted: RequestedVersion,
+    choose: typeof newestMatchingVersion,
+    { signal, coverage }: Work,
+  ): Promise<Version> {
+    const exact = findExactVersion(wanted.constraint)
+    const candidatesIn = ({ value }: Listed) => (exact === undefined ? value : findEquivalentVersions(value, exact))
+    let listed = await this.#reuse(name, () => list(this.#parts.view))
+    let candidates = candidatesIn(listed)
+    const isSettled = exact !== undefined && choose(candidates, wanted.constraint) !== undefined
+    // Even a fresh list can lack the release that the operator wants to export.
+    if (!isSettled && listed.outcome !== 'miss') {
+      listed = await this.#reuse(`${name} again`, () => this.#listAgain(list, listed, signal))
+      candidates = candidatesIn(listed)
+      if (isOutage(listed.reason)) coverage.addOutdated(`${name} ${wanted.text}`, listed.reason)
+    }
+    const chosen = choose(candidates, wanted.constraint)
+    if (chosen !== undefined) {
+      if (isSettled && candidates.length === 1) return chosen
+      const visible = await this.#reuse(`${name} for clients${isSettled ? '' : ' again'}`, () =>
+        this.#listForClients(list),
+      )
+      return choose(candidatesIn(visible), wanted.constraint) ?? chosen
+    }
+    // Only the origin knows whether such a version exists.
+    if (this.#parts.sources.isSealed(name.slice(0, name.indexOf('/')))) throw notCachedError(`${name} ${wanted.text}`)
+    const newest = choose(listed.value, ANY_VERSION) ?? listed.value.at(-1)
+    const condition =
+      wanted.text === LATEST_STABLE_VERSION.text ? 'that is not a pre-release' : `that matches ${wanted.text}`
+    const message = `${name} has no version ${condition}${newest === undefined ? '' : `; the newest is ${newest}`}`
+    throw new MirrorError('VERSION_NOT_FOUND', message, { address: name, version: wanted.text })
+  }
+
+  /** Listing sorts and checks every version, so the items of one address share a list. A failure is not kept. */
+  #reuse(key: string, list: () => Promise<Listed>): Promise<Listed> {
+    return getOrCompute(this.#lists, key, list).catch((error: unknown) => {
+      this.#lists.delete(key)
+      throw error
+    })
+  }
+
+  /** A list from after the start of the job, if the origin responds in time. */
+  async #listAgain(list: ListVersions, earlier: Listed, signal: AbortSignal): Promise<Listed> {
+    let listed = earlier
+    const attempt = async (): Promise<void> => {
+      listed = await list(this.#parts.view, this.#startedAt)
+      if (listed.reason?.is('UPSTREAM_TIMEOUT')) throw listed.reason
+    }
+    await retryWhileOriginBusy(attempt, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() =>
+      signal.throwIfAborted(),
+    )
+    return listed
+  }
+
+  /** Empty if no policy is enforced, or if it hides everything. */
+  async #listForClients(list: ListVersions): Promise<Listed> {
+    const none: Listed = { value: [], outcome: 'negative' }
+    const view = this.#parts.clientView?.()
+    if (!view?.filter?.isEnforced) return none
+    try {
+      return await list(view)
+    } catch (error) {
+      if (isNotFoundError(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return none
+      throw error
+    }
+  }
+}
+
+function isOutage(reason: MirrorError | undefined): reason is MirrorError {
+  return reason?.code.startsWith('UPSTREAM_') ?? false
+}

@@ -1,0 +1,171 @@
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import type { Log } from '../../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { toPinKey } from '../../cache/pins/pinned-item.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import type { ProviderService } from '../../mirror/providers/provider-service.ts'
+import { createCancelableContext } from '../../mirror/request-context.ts'
+import type { CallerView } from '../../mirror/view.ts'
+import type { JobItemResult } from '../jobs/job.ts'
+import type { JobContext } from '../jobs/job-handler.ts'
+import { isJobItemSuccessful } from '../jobs/job-items.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import type { WarmCoverageTracker } from './coverage.ts'
+import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
+import type { JobItemFailure } from './outcomes.ts'
+import { type PackageToWarm, runOrRecordFailure, type WarmStrategy } from './warm-strategy.ts'
+import { WarmedGitRefTracker } from './warmed-refs.ts'
+
+/** Time limit for the inventory to become complete. */
+const INVENTORY_MS = 5 * 60_000
+const EVICTED =
+  'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree: allow more space, or warm fewer items'
+/** A module's repository may have a long history. */
+const MODULE_MS = 20 * 60_000
+
+export interface WarmFetcherParts {
+  readonly providers: Pick<ProviderService, 'getArchive' | 'hashArchive' | 'listPublishedFiles'>
+  readonly modules: Pick<ModuleService, 'get' | 'find'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
+  readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
+  readonly view: CallerView
+  /** Says why clients will not see an item, although it is cached. */
+  readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
+  readonly log: Log
+}
+
+/** Fetches the requested items as a client would, and records the outcomes in a job. */
+export class WarmFetcher implements WarmStrategy {
+  readonly coverage: WarmCoverageTracker
+  readonly refs = new WarmedGitRefTracker()
+  readonly #job: JobContext
+  readonly #parts: WarmFetcherParts
+  readonly #cached = new Set<string>()
+  readonly #failures = new Map<string, JobItemResult>()
+
+  constructor(job: JobContext, parts: WarmFetcherParts, coverage: WarmCoverageTracker) {
+    this.coverage = coverage
+    this.#job = job
+    this.#parts = parts
+    for (const { item, outcome, ...rest } of job.settled.values()) {
+      if (isJobItemSuccessful({ outcome })) this.#cached.add(item)
+      else if (outcome !== null) this.#failures.set(item, { ...rest, outcome })
+    }
+  }
+
+  /** The results of all items that are not cached, also from before a restart. */
+  get failures(): ReadonlyMap<string, JobItemResult> {
+    return this.#failures
+  }
+
+  get signal(): AbortSignal {
+    return this.#job.signal
+  }
+
+  get log(): Log {
+    return this.#parts.log
+  }
+
+  each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
+    return this.#job.each(items, work)
+  }
+
+  recordFailure(item: string, failure: JobItemFailure): void {
+    // Only the first outcome of an item counts.
+    if (!this.#failures.has(item) && !this.#cached.has(item)) this.#failures.set(item, failure)
+    this.#job.settle(item, failure)
+  }
+
+  async repository(address: RepositoryAddress): Promise<boolean> {
+    const { repositories } = this.#parts
+    if (repositories === undefined) return false
+    const name = formatRepositoryAddress(address)
+    this.#job.add([{ item: name }])
+    const warm = () => awaitUnlessAborted(repositories.warm(address), this.signal)
+    const settled = this.#job.settled.get(name)
+    // Another replica may have fetched it, and its files can only be read from a copy here.
+    const isNeeded =
+      settled === undefined || (isJobItemSuccessful(settled) && (await repositories.find(address)) === undefined)
+    const outcome = isNeeded ? await runOrRecordFailure(this, name, warm) : undefined
+    const copy = await repositories.find(address)
+    if (outcome !== undefined)
+      await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })
+    return copy !== undefined
+  }
+
+  async module(id: ModuleId): Promise<ModuleRecord | undefined> {
+    const { modules, view } = this.#parts
+    const name = formatModuleName(id)
+    this.#job.add([{ item: name }])
+    return await runOrRecordFailure(this, name, async () => {
+      const settled = this.#job.settled.get(name)
+      // Another replica may have fetched it, and its calls can only be read from a copy here.
+      if (settled === undefined || (isJobItemSuccessful(settled) && (await modules.find(view, id)) === undefined)) {
+        const { value, outcome } = await modules.get(view, id, createCancelableContext(this.signal, MODULE_MS))
+        const cached = outcome === 'hit' || outcome === 'stale'
+        await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
+      }
+      return await modules.find(view, id)
+    })
+  }
+
+  async packages(packages: readonly PackageToWarm[]): Promise<void> {
+    this.#job.add(packages.map(({ name }) => ({ item: name })))
+    const pending = packages.filter(({ name }) => !this.#job.settled.has(name))
+    const deferred: (() => Promise<void>)[] = []
+    await this.#job.each(pending, (wanted) => this.#fetch(wanted, deferred))
+    // Only now are the hashes of all requested platforms known.
+    await this.#job.each(deferred, (settle) => settle())
+  }
+
+  /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
+  async failEvictedItems(): Promise<void> {
+    const { inventory, repositories } = this.#parts
+    const copies = new Set((await repositories?.all())?.map(({ name }) => toPinKey(name)))
+    const listMissing = (): string[] =>
+      [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(toPinKey(name)))
+    if (listMissing().length === 0) return
+    // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
+    if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return
+    for (const name of listMissing()) {
+      this.#job.markLost(name, EVICTED)
+      this.#failures.set(name, { outcome: 'failed', reason: EVICTED })
+    }
+  }
+
+  async #settle(name: string, result: JobItemResult): Promise<void> {
+    const reason = await this.#parts.findHiddenReason?.(name, { queriesOrigin: true })
+    if (!this.#failures.has(name)) this.#cached.add(name)
+    this.#job.settle(name, reason === undefined ? result : { ...result, reason })
+  }
+
+  /** If a lock file rejects the package, a callback added to `deferred` decides its outcome later. */
+  async #fetch(wanted: PackageToWarm, deferred: (() => Promise<void>)[]): Promise<void> {
+    const { name, id, locks } = wanted
+    const { providers, view } = this.#parts
+    await runOrRecordFailure(this, name, async () => {
+      const { value, outcome } = await providers.getArchive(view, id, {
+        call: createCancelableContext(this.signal),
+        publish: true,
+        onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
+      })
+      const hashAll = () => awaitUnlessAborted(providers.hashArchive(value), this.signal)
+      const result: JobItemResult = outcome === 'hit' ? { outcome: 'held' } : { outcome: 'done', bytes: value.size }
+      const mismatch = await findLockFileMismatch(locks, value.digest, hashAll)
+      if (mismatch === undefined) return await this.#settle(name, result)
+      deferred.push(() =>
+        runOrRecordFailure(this, name, async () => {
+          const published = await providers.listPublishedFiles(view, id, createCancelableContext(this.signal))
+          const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
+          if (conflict === undefined) await this.#settle(name, result)
+          else this.recordFailure(name, conflict)
+        }),
+      )
+    })
+  }
+}

@@ -1,0 +1,240 @@
+import { LRUCache } from 'lru-cache'
+import type { AuthConfig } from '../../config/auth-schema.ts'
+import type { Config } from '../../config/schema.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
+import type { AccessGate, BrowserLogin, LoginDiscovery } from '../access/access-gate.ts'
+import { AuthGate } from '../access/auth-gate.ts'
+import type { JwtVerifier } from '../access/jwt-verifier.ts'
+import type { OidcIssuerConnector } from '../access/oidc-issuer-connector.ts'
+import { getApplicablePolicies } from '../access/policies.ts'
+import { LinkSigner, loadOrCreateLinkKey } from '../access/signed-links.ts'
+import { SessionCookieSigner } from '../http/requests/sessions.ts'
+import { TrustedProxies } from '../http/requests/trusted-proxies.ts'
+import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
+import type { OriginVersionList } from '../mirror/version-list-cache.ts'
+import type { CallerView } from '../mirror/view.ts'
+import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
+import { VersionDateStore } from '../mirror/visibility/version-date-store.ts'
+import { VersionProvenanceLookup } from '../mirror/visibility/version-provenance.ts'
+import { PolicyViolationReporter } from '../mirror/visibility/violation-reporter.ts'
+import type { OperationsByKind } from '../operations/kinds/kind.ts'
+import type { Policy } from '../policy/policy.ts'
+import { isOriginVisibleUnderPolicies } from '../policy/visible-origin.ts'
+import type { FleetServices } from './fleet.ts'
+import type { MirrorInfrastructure } from './infrastructure.ts'
+
+/** A view whose filter can also explain why it hides an item. */
+export interface CallerPolicyView extends CallerView {
+  readonly filter?: PolicyFilter
+}
+
+/** The view of each named policy. The key `undefined` has the view of callers without a named policy. */
+type Views = ReadonlyMap<string | undefined, CallerPolicyView>
+
+/** How callers are identified under one version of the configuration. */
+interface Callers {
+  readonly gate: AccessGate
+  readonly identities?: JwtVerifier | undefined
+  readonly browserLogin?: BrowserLogin | undefined
+  readonly sessionKeys?: readonly string[]
+}
+
+/** Authentication and policies, according to the current configuration. Version dates survive a reload. */
+export class AccessControl {
+  /** The sessions of the catalog and the manual. The console has its own. */
+  readonly sessions: SessionCookieSigner
+  readonly #infrastructure: MirrorInfrastructure
+  readonly #fleet: FleetServices | undefined
+  /** For times that one replica writes and another one reads. */
+  readonly #sharedNow: () => number
+  readonly #history: VersionDateStore
+  readonly #releaseDates: VersionProvenanceLookup
+  readonly #violations: PolicyViolationReporter
+  #views: Views = new Map()
+  #proxies = new TrustedProxies([])
+  #login: LoginDiscovery | undefined
+  #callers: Callers | undefined
+  #hasMinimumAge = false
+  #generation = 0
+  #issuers: OidcIssuerConnector | undefined
+
+  /** Denies everyone until a configuration is applied. */
+  constructor(
+    infrastructure: MirrorInfrastructure,
+    { kinds, fleet }: { kinds: OperationsByKind; fleet: FleetServices | undefined },
+  ) {
+    const { dataDirectory, sources, metrics, shutdown, log } = infrastructure
+    const now = fleet?.now ?? infrastructure.now
+    const sharedHistory = () => (this.#hasMinimumAge && fleet ? fleet : NO_OP_FLEET).history
+    this.#infrastructure = infrastructure
+    this.#fleet = fleet
+    this.#sharedNow = now
+    this.sessions = new SessionCookieSigner({ keys: () => this.#callers?.sessionKeys ?? [], now })
+    this.#history = new VersionDateStore({ records: dataDirectory.records, fleet: sharedHistory, now, log })
+    this.#releaseDates = new VersionProvenanceLookup({ history: this.#history, kinds, sources, shutdown, now })
+    this.#violations = new PolicyViolationReporter({ observer: metrics.access, now, log })
+  }
+
+  get gate(): AccessGate {
+    return this.#callers?.gate ?? { anonymous: undefined }
+  }
+
+  get proxies(): TrustedProxies {
+    return this.#proxies
+  }
+
+  get identities(): JwtVerifier | undefined {
+    return this.#callers?.identities
+  }
+
+  get browserLogin(): BrowserLogin | undefined {
+    return this.#callers?.browserLogin
+  }
+
+  get login(): LoginDiscovery | undefined {
+    return this.#login
+  }
+
+  get views(): Views {
+    return this.#views
+  }
+
+  /**
+   * Runs every step of loading a configuration that can fail, and returns the function that applies it.
+   * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
+   */
+  async prepare(config: Config): Promise<() => void> {
+    const { auth, policy, policies } = config
+    const views = this.#createViews(config)
+    const viewOf = (name: string | undefined): CallerView => {
+      const view = views.get(name)
+      if (view === undefined) throw new Error(`there is no policy ${name}`)
+      return view
+    }
+    const callers = auth
+      ? await this.#openAuth(auth, config, viewOf)
+      : { gate: { anonymous: { fields: {}, view: viewOf(undefined) } } }
+    const hasMinimumAge = [policy, ...Object.values(policies)].some(
+      (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
+    )
+    const proxies = new TrustedProxies(config.listen.trustedProxies)
+    const login = auth?.login && (await this.#loadIssuers()).createLoginDiscovery(auth)
+    return () => {
+      this.#callers = callers
+      this.#login = login
+      this.#views = views
+      this.#proxies = proxies
+      this.#hasMinimumAge = hasMinimumAge
+    }
+  }
+
+  /**
+   * Records when versions appear, if a policy has a minimum age.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async observeList(
+    address: string,
+    list: OriginVersionList,
+    findBefore: () => Promise<OriginVersionList | undefined>,
+  ): Promise<void> {
+    if (!this.#hasMinimumAge) return
+    await this.#history.observe(address, list, await findBefore())
+    // The dates of an in-house origin are those of its files, which a restore or a new checkout resets.
+    const isInHouse = this.#infrastructure.inHouse.has(address.slice(0, address.indexOf('/')))
+    if (isInHouse) await this.#history.keepFirstDates(address, list)
+  }
+
+  /** The date from which an item's age counts. Without a minimum age policy, only the registry's date is reliable. */
+  async findReleaseDate(id: ItemVersion): Promise<number | undefined> {
+    if (!this.#hasMinimumAge) return await this.#releaseDates.findPublished(id)
+    return (await this.#releaseDates.find(id, [id.version]))[0]?.releasedAt || undefined
+  }
+
+  /** True if a policy has a minimum age, but this mirror has no date for the item and cannot request one. */
+  async lacksReleaseDate(id: ItemVersion): Promise<boolean> {
+    const isSealed = this.#infrastructure.sources.isSealed(id.address.hostname)
+    return this.#hasMinimumAge && isSealed && (await this.findReleaseDate(id)) === undefined
+  }
+
+  /**
+   * Records a date from another mirror, unless the version has a date.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async recordReleaseDate(address: string, version: Version, at: number): Promise<void> {
+    const history = this.#history
+    if (!(await history.get(address)).published[version]) await history.setPublished(address, version, at)
+  }
+
+  /** The items requested in violation of a policy since startup, each with the time of the last request. */
+  listViolatingRequests(): Iterable<readonly [string, number]> {
+    return this.#violations.listRequested()
+  }
+
+  /** Waits until no origin is being queried for dates. */
+  async idle(): Promise<void> {
+    await this.#releaseDates.idle()
+  }
+
+  #createViews(config: Config): Views {
+    const generation = ++this.#generation
+    const { allowsOrigin, servesPrograms } = this.#infrastructure.view
+    const views = new Map<string | undefined, CallerPolicyView>()
+    for (const name of [undefined, ...Object.keys(config.policies)]) {
+      const view = { id: `${generation}/${name ?? ''}`, allowsOrigin, servesPrograms }
+      const policies = getApplicablePolicies(config, name)
+      views.set(name, policies.length === 0 ? view : this.#narrow(view, policies))
+    }
+    return views
+  }
+
+  /** Restricts a view by the policies. An origin that they deny entirely counts as not configured. */
+  #narrow({ id, allowsOrigin, servesPrograms }: CallerView, policies: readonly Policy[]): CallerPolicyView {
+    const shown = new LRUCache<string, boolean>({
+      max: 1_000,
+      memoMethod: (host) => isOriginVisibleUnderPolicies(policies, host),
+    })
+    const { sources } = this.#infrastructure
+    const filter = new PolicyFilter(policies, {
+      provenance: this.#releaseDates,
+      report: this.#violations,
+      sources,
+      now: this.#sharedNow,
+    })
+    return { id, servesPrograms, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
+  }
+
+  async #openAuth(
+    auth: AuthConfig,
+    config: Config,
+    getPolicyView: (name: string | undefined) => CallerView,
+  ): Promise<Callers> {
+    const { now, log } = this.#infrastructure
+    const { stateDir, strictAccess: isStrict } = config
+    const identities =
+      auth.identities.length === 0
+        ? undefined
+        : await (await this.#loadIssuers()).createVerifier(auth.identities, isStrict)
+    const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await loadOrCreateLinkKey(stateDir)] as const)
+    const links = new LinkSigner({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
+    const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
+    const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
+    const gate = new AuthGate({ auth, isStrict, getPolicyView, links, identities, findSession, now, log })
+    // Mirrors that serve one name share the key of their links, and it survives a restart.
+    return { gate, identities, browserLogin, sessionKeys: keys.map((key) => `sessions ${key}`) }
+  }
+
+  /** Only a mirror with OIDC identities loads jose. */
+  async #loadIssuers(): Promise<OidcIssuerConnector> {
+    const { upstreams, state, now, log } = this.#infrastructure
+    const { OidcIssuerConnector } = await import('../access/oidc-issuer-connector.ts')
+    this.#issuers ??= new OidcIssuerConnector({
+      upstreams,
+      records: state.records,
+      fleet: this.#fleet?.issuerKeys,
+      now,
+      log,
+    })
+    return this.#issuers
+  }
+}

@@ -1,0 +1,58 @@
+import type { Log } from '../../base/log.ts'
+import type { Config } from '../../config/schema.ts'
+import type { SharedBucketConfig } from '../../config/shared-schema.ts'
+import { BucketMetrics } from '../metrics/bucket-metrics.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import type { BlobStore } from '../store/blob-store.ts'
+import { FleetKeyring } from '../store/bucket/fleet-keys.ts'
+import { FleetStore } from '../store/bucket/fleet-store.ts'
+import { openS3Bucket } from '../store/bucket/s3-bucket.ts'
+import { resolveBucketLocation } from './bucket-location.ts'
+import type { LocalStorage } from './storage.ts'
+
+/**
+ * Connects to a fleet's bucket. The caller disposes of the result.
+ * @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED`
+ */
+export async function openFleetStore(
+  shared: SharedBucketConfig,
+  parts: Pick<LocalStorage, 'state'> & {
+    blobs: BlobStore
+    config: Config
+    metrics: Metrics
+    shutdown: AbortSignal
+    log: Log
+  },
+): Promise<FleetStore> {
+  const { config, state, blobs, metrics, shutdown, log } = parts
+  const observer = new BucketMetrics(metrics.registry)
+  const location = await resolveBucketLocation(shared, config.upstream, process.env)
+  await using opened = new AsyncDisposableStack()
+  const store = new FleetStore({
+    bucket: openS3Bucket(location, { observer, maxIdleMs: shared.outageTimeout }),
+    keys: new FleetKeyring(shared.key),
+    timing: shared,
+    state: state.records,
+    blobs,
+    maxBlobBytes: () => config.archives.maxArchiveSize,
+    observer,
+    shutdown,
+    log,
+  })
+  await opened.use(store).join()
+  warnAboutPerReplicaSecrets(config, log)
+  opened.move()
+  return store
+}
+
+/** These defaults are right for sidecars, which share a bucket but no address. */
+function warnAboutPerReplicaSecrets({ listen, admin }: Config, log: Log): void {
+  if (listen.tls !== 'off' && 'auto' in listen.tls) {
+    log.warn(
+      'each replica creates its own certificate authority; behind a load balancer, set listen.tls to files or off',
+    )
+  }
+  if (admin !== 'off' && admin.token === undefined && Object.keys(admin.tokens ?? {}).length === 0) {
+    log.warn('each replica creates its own admin token; behind a load balancer, set TERRAMIRROR_ADMIN_TOKEN')
+  }
+}

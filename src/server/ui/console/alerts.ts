@@ -1,0 +1,130 @@
+import type { DeepReadonly } from '../../../admin-api/common.ts'
+import type { MirrorStatistics, OriginState } from '../../../admin-api/inventory.ts'
+import type { Job } from '../../../admin-api/jobs.ts'
+import { VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
+import { HOUR_MS, type RejectedRequestSummary } from '../../operations/activity/activity-record.ts'
+import { isCatalogItemCached } from '../../operations/catalog/catalog-entry.ts'
+import { formatCountWithNoun } from '../format.ts'
+import { readConsoleItemFromForm } from './console-item.ts'
+import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
+import { countJobFailures } from './job-pages.ts'
+
+const RECENT_MS = 24 * HOUR_MS
+
+/** Something that an operator should look at. */
+export interface ConsoleAlert {
+  readonly severity: 'bad' | 'warn'
+  readonly title: string
+  readonly text: string
+  readonly link?: { readonly label: string; readonly href: string }
+}
+
+export type OverviewPageData = DeepReadonly<{
+  statistics: MirrorStatistics
+  origins: OriginState[]
+  rejections: RejectedRequestSummary[]
+  jobs: Job[]
+}>
+
+/** Lists what needs attention, failures first. A full cache is normal, unless it makes downloads fail. */
+export async function findConsoleAlerts(
+  visit: ConsolePageContext,
+  { statistics, origins, rejections, jobs }: OverviewPageData,
+): Promise<ConsoleAlert[]> {
+  const { reload, accessWarnings = [] } = statistics
+  const recent = rejections.filter(({ lastAt }) => visit.now - lastAt < RECENT_MS)
+  const alerts = [
+    ...checkRejectedReload(reload),
+    ...origins.flatMap(checkOriginHealth),
+    ...origins.flatMap(checkSigningKey),
+    ...checkStorage(recent),
+    ...checkPendingRestart(reload),
+    ...(await checkVerificationFailures(visit, recent)),
+    ...checkLatestJobs(jobs, visit.now),
+    ...accessWarnings.map(toAccessRuleAlert),
+  ]
+  return alerts.sort((a, b) => Number(b.severity === 'bad') - Number(a.severity === 'bad'))
+}
+
+function checkRejectedReload(reload: DeepReadonly<MirrorStatistics['reload']>): ConsoleAlert[] {
+  if (!reload?.error) return []
+  const title = 'The last configuration change was rejected, so the previous tokens and policies still apply'
+  return [{ severity: 'bad', title, text: reload.error }]
+}
+
+function checkOriginHealth({ host, health, lastError }: DeepReadonly<OriginState>): ConsoleAlert[] {
+  if (health !== 'failing' && health !== 'backingOff') return []
+  const title = `${host} is ${health === 'failing' ? 'failing' : 'limiting requests'}`
+  return [{ severity: 'bad', title, text: lastError?.error ?? '', link: { label: 'See origins', href: '#origins' } }]
+}
+
+function checkSigningKey({ host, key }: DeepReadonly<OriginState>): ConsoleAlert[] {
+  if (!key?.warning) return []
+  const text = `${key.warning}. Renew or replace the key, then send SIGHUP to the mirror.`
+  return key.isUsable
+    ? [{ severity: 'warn', title: `The signing key of ${host} expires soon`, text }]
+    : [{ severity: 'bad', title: `${host} cannot serve new provider versions`, text }]
+}
+
+function checkStorage(rejections: DeepReadonly<RejectedRequestSummary[]>): ConsoleAlert[] {
+  const failure = rejections.findLast(({ code }) => /^(?:STORAGE|BUCKET)_/.test(code))
+  if (failure === undefined) return []
+  return [{ severity: 'bad', title: 'Storage failed in the last 24 hours', text: failure.message }]
+}
+
+function checkPendingRestart(reload: DeepReadonly<MirrorStatistics['reload']>): ConsoleAlert[] {
+  if (!reload?.needsRestart.length) return []
+  return [{ severity: 'warn', title: 'Changed settings need a restart', text: reload.needsRestart.join(', ') }]
+}
+
+async function checkVerificationFailures(
+  visit: ConsolePageContext,
+  rejections: DeepReadonly<RejectedRequestSummary[]>,
+): Promise<ConsoleAlert[]> {
+  const failures = rejections.filter(({ code }) => (VERIFICATION_ERROR_CODES as readonly string[]).includes(code))
+  const latestByItem = new Map(failures.sort((a, b) => a.lastAt - b.lastAt).map((each) => [each.item, each]))
+  const alerts: ConsoleAlert[] = []
+  for (const [item, { code, lastAt }] of latestByItem) {
+    const isChanged = code === 'RELEASE_CHANGED'
+    if (isChanged && (await isReplaced(visit, item, lastAt))) continue
+    alerts.push({
+      severity: isChanged ? 'warn' : 'bad',
+      title: `${stripDefaultOrigin(visit, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
+      text: isChanged
+        ? 'Clients still get the first copy. Ask the publisher why it changed.'
+        : 'Clients did not get it. Ask the publisher to fix the release.',
+      link: { label: 'See why', href: buildConsoleUrl('item', { q: item }) },
+    })
+  }
+  return alerts
+}
+
+/** Only the latest finished job of each kind counts. `jobs` must be sorted newest first. */
+function checkLatestJobs(jobs: DeepReadonly<Job[]>, now: number): ConsoleAlert[] {
+  const finished = jobs.filter(({ finishedAt }) => finishedAt)
+  const alerts: ConsoleAlert[] = []
+  for (const [job] of Map.groupBy(finished, ({ kind }) => kind).values()) {
+    if (job === undefined || now - Date.parse(job.finishedAt ?? '') > RECENT_MS) continue
+    if (job.state !== 'failed' && countJobFailures(job) === 0) continue
+    alerts.push({
+      severity: 'warn',
+      title: `The last ${job.kind} job had failures`,
+      text: job.reason ?? `${formatCountWithNoun(countJobFailures(job), 'item')} of ${job.progress.total} failed`,
+      link: { label: 'See job', href: buildConsoleUrl('job', { id: job.id }) },
+    })
+  }
+  return alerts
+}
+
+function toAccessRuleAlert(text: string): ConsoleAlert {
+  return { severity: 'warn', title: 'An access rule may not work as intended', text }
+}
+
+/** True if an operator has purged the first copy or accepted the new files since the change was noticed. */
+async function isReplaced(visit: ConsolePageContext, item: string, noticedAt: number): Promise<boolean> {
+  const subject = await readConsoleItemFromForm(visit, new URLSearchParams({ q: item })).catch(() => undefined)
+  return (
+    subject?.kind !== 'repository' &&
+    subject?.cached.items.filter(isCatalogItemCached).every(({ cachedAt }) => cachedAt >= noticedAt) === true
+  )
+}

@@ -1,0 +1,179 @@
+import { html } from 'hono/html'
+import type { AuditLog } from '../../admin/audit-log.ts'
+import type { AdminOperations } from '../../admin/operations.ts'
+import type { AdminOperator, OperatorAuthenticator } from '../../admin/operators.ts'
+import type { BrowsePageRequest, HtmlPage } from '../../http/routes/page-routes.ts'
+import type { ActivityRecord } from '../../operations/activity/activity-record.ts'
+import type { Catalog } from '../../operations/catalog/catalog.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import { CONTENT_PAGE_CSS } from '../content-style.ts'
+import { type HtmlContent, renderBreakableName, renderErrorNotice } from '../elements.ts'
+import { renderBrandLink, renderMainNavigation, renderPageLayout } from '../layout.ts'
+
+/** An operator who is signed in to the console. */
+export interface ConsoleSession {
+  readonly operator: AdminOperator
+  /** Every form that changes something must send it. */
+  readonly csrfToken: string
+}
+
+/** Everything that a page of the console depends on. All pages are in one directory, so their links are plain names. */
+export interface ConsolePageContext extends Pick<BrowsePageRequest, 'url' | 'report'>, ConsoleSession {
+  readonly operations: AdminOperations
+  readonly catalog: Catalog
+  readonly audit: AuditLog
+  readonly operators: Pick<OperatorAuthenticator, 'describe'>
+  /** The host that a name without one means. */
+  readonly defaultOrigin: string
+  readonly version: string
+  readonly now: number
+  /** Fires when the browser disconnects. */
+  readonly signal: AbortSignal
+}
+
+export interface ConsolePage {
+  readonly title: string
+  /** The link of the navigation to mark. */
+  readonly tab?: keyof typeof TABS
+  readonly main: HtmlMarkup
+}
+
+const TABS = {
+  Overview: './',
+  Items: 'items',
+  Usage: 'usage',
+  Wanted: 'wanted',
+  Jobs: 'jobs',
+  Pins: 'pins',
+  Access: 'policies',
+  Audit: 'audit',
+}
+const MAX_NAMED_CALLERS = 3
+const NO_HISTORY: ActivityRecord = { hours: [], rejections: [], fetches: [], lists: [], coverage: {} }
+const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
+@supports selector(:has(*)){body:has(#range-day:checked) [data-range=month],body:has(#range-month:checked) [data-range=day]{display:none}}`
+
+export function renderConsolePage(visit: ConsolePageContext, { title, tab, main }: ConsolePage): HtmlPage {
+  const { operator, operations, version } = visit
+  const replica = operations.replica && html` This is the replica <strong>${operations.replica}</strong>.`
+  return renderPageLayout({
+    title: `${title} · Terramirror console`,
+    header: html`${renderBrandLink('./', 'console')}${renderMainNavigation(TABS, tab)}
+<form class="search end" role="search" aria-label="Search the console" action="search"><input type="search" name="q" required aria-label="Request ID, project, caller or item" placeholder="Request ID, project or item"><button>Find</button></form>`,
+    main,
+    footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(visit) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
+${renderPostForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
+    style: STYLE,
+    script: LIVE_SCRIPT,
+    allows: ['forms', 'fetch'],
+  })
+}
+
+/** `next` is the page to open afterwards. */
+export function renderConsoleSignIn(
+  { next, hasSso }: { next: string; hasSso: boolean },
+  problem?: Parameters<typeof renderErrorNotice>[0],
+): HtmlPage {
+  const main = html`<form class="confirm" method="post" action="sign-in">
+<h1>Sign in to the console</h1>
+${problem && renderErrorNotice(problem)}
+${hasSso && html`<p><a class="button primary" href="${buildConsoleUrl('sso', { next })}">Sign in with your company account</a></p>`}
+<input type="hidden" name="next" value="${next}"><input type="text" value="operator" autocomplete="username" hidden>
+<p class="field"><label for="token">Admin token</label><input type="password" id="token" name="token" required autocomplete="current-password"></p>
+<p><button${!hasSso && html` class="primary"`}>Sign in${hasSso && ' with the token'}</button></p>
+<p class="note">Use a token from <code>admin.tokens</code> or <code>admin.token</code>. If none is configured, the token is in the file <code>admin-token</code> in the mirror’s state directory.</p>
+</form>`
+  return renderPageLayout({
+    title: 'Sign in · Terramirror console',
+    header: renderBrandLink('./', 'console'),
+    main,
+    allows: ['forms'],
+  })
+}
+
+export function hasWriteRole({ operator }: Pick<ConsoleSession, 'operator'>): boolean {
+  return operator.role === 'write'
+}
+
+/** A form with the CSRF token. */
+export function renderPostForm({ csrfToken }: ConsoleSession, action: string, content: HtmlContent): HtmlMarkup {
+  return html`<form method="post" action="${action}"><input type="hidden" name="csrf" value="${csrfToken}">${content}</form>`
+}
+
+/** The URL of a page with these query parameters. */
+export function buildConsoleUrl(page: string, query: Readonly<Record<string, string>>): string {
+  return `${page}?${new URLSearchParams(query)}`
+}
+
+/** The name of an item without the default origin. */
+export function stripDefaultOrigin({ defaultOrigin }: ConsolePageContext, name: string): string {
+  return name.startsWith(`${defaultOrigin}/`) ? name.slice(defaultOrigin.length + 1) : name
+}
+
+/** A link to the page of an address or version. Other text, such as a step of a job, stays text. */
+export function renderItemLink(visit: ConsolePageContext, name: string): HtmlContent {
+  if (!/^\S+\/\S+\//.test(name)) return name
+  return html`<a href="${buildConsoleUrl('item', { q: name.split(' ', 2).join(' ') })}">${renderBreakableName(stripDefaultOrigin(visit, name))}</a>`
+}
+
+/** A link to the page of a project, person, token, identity or IP address. */
+export function renderCallerLink(name: string): HtmlMarkup {
+  return html`<a href="${buildConsoleUrl('caller', { name })}">${renderBreakableName(name)}</a>`
+}
+
+/** Links to the first few of some callers, and counts the others. */
+export function renderCallerLinks(callers: readonly string[]): HtmlMarkup {
+  const more = callers.length - MAX_NAMED_CALLERS
+  const links = callers
+    .slice(0, MAX_NAMED_CALLERS)
+    .map((name, index) => html`${index > 0 && ', '}${renderCallerLink(name)}`)
+  return html`${links}${more > 0 && ` and ${more} more`}`
+}
+
+/** Renders part of a page, or an error notice in its place, so that the rest of the page still shows. */
+export async function renderOrErrorNotice(
+  { report }: ConsolePageContext,
+  render: () => Promise<HtmlContent>,
+): Promise<HtmlContent> {
+  try {
+    return await render()
+  } catch (error) {
+    return renderErrorNotice(report(error))
+  }
+}
+
+/** The history, or an empty one with a notice, so that items can be explained while the bucket is down. */
+export async function readActivityHistory({
+  operations,
+  report,
+}: ConsolePageContext): Promise<{ history: ActivityRecord; failure?: HtmlMarkup }> {
+  try {
+    return { history: await operations.activity.read() }
+  } catch (error) {
+    return { history: NO_HISTORY, failure: renderErrorNotice(report(error)) }
+  }
+}
+
+/**
+ * While a page shows a running job, refetches the page every second and updates the `data-live` elements. Screen
+ * readers announce only the end of the job.
+ */
+const LIVE_SCRIPT = `(async () => {
+  while (document.querySelector('[data-running]')) {
+    await new Promise((resolve) => setTimeout(resolve, 1000))
+    if (document.hidden) continue
+    const text = await fetch(location.href).then((response) => response.ok && response.text()).catch(() => false)
+    if (!text) continue
+    const fresh = new DOMParser().parseFromString(text, 'text/html')
+    const isOver = !fresh.querySelector('[data-running]')
+    for (const element of document.querySelectorAll('[data-live]')) {
+      const next = fresh.querySelector('[data-live="' + element.dataset.live + '"]')
+      const keepsFocus = !isOver && element.contains(document.activeElement)
+      if (next && !keepsFocus && !element.isEqualNode(next)) element.replaceWith(next)
+    }
+    if (isOver) {
+      document.getElementById('copied').textContent = 'The job has ended.'
+      return
+    }
+  }
+})()`

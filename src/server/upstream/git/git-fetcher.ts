@@ -1,0 +1,178 @@
+import type { Log } from '../../../base/log.ts'
+import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import { type FlattenedModuleTree, flattenModuleTree } from '../../../terraform/module-archive/tree-layout.ts'
+import { type GitModuleSource, rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
+import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
+import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
+import type { UpstreamMetricsObserver } from '../observer.ts'
+import type { OutboundUrlGuard } from '../outbound-url-guard.ts'
+import { HostRateLimitTracker } from '../rate-limit-tracker.ts'
+import { RequestRetrier } from '../retry.ts'
+import type { TcpDialer } from './dial.ts'
+import type { GitCredentials } from './git-credentials.ts'
+import { GitEgressProxy } from './git-egress-proxy.ts'
+import { formatSshHost, makeGitEnvironment } from './git-environment.ts'
+import type { GitBlobLocation } from './git-object-reader.ts'
+import { type GitCommandRunner, GitFetchSession } from './git-session.ts'
+
+export interface GitFetcherOptions {
+  readonly assertUrlAllowed: OutboundUrlGuard
+  readonly dial: TcpDialer
+  readonly credentials: ReadonlyMap<string, GitCredentials>
+  /** PEM texts, added to the public roots. */
+  readonly ca: readonly string[]
+  readonly userAgent: string
+  readonly workspaces: TempWorkspaceFactory
+  readonly limits: ModuleSizeLimits
+  /** How long a host may send nothing. */
+  readonly idleTimeoutMs: number
+  /** How many times a failed fetch is retried. */
+  readonly retries: number
+  readonly observer: UpstreamMetricsObserver
+  readonly log: Log
+  /** For tests: allows `git::file`. */
+  readonly allowFile?: boolean
+}
+
+/** The maximum total wait for a host's rate limits. It is the same as for archives. */
+const MAX_WAIT_MS = 180_000
+
+/** Fetches modules from git repositories with the system's `git`, in an isolated environment. */
+export class GitFetcher {
+  readonly #options: GitFetcherOptions
+  readonly #rateLimits = new HostRateLimitTracker(Date.now)
+  readonly #acceptedAuthHeaders = new Map<string, string>()
+
+  constructor(options: GitFetcherOptions) {
+    this.#options = options
+  }
+
+  /**
+   * The files of the commit that a source names, including submodules. The caller disposes of the tree. Only the signal
+   * limits the time.
+   * @throws MirrorError `MODULE_SOURCE_REFUSED`, `MODULE_INVALID`, `UPSTREAM_*`, `STORAGE_*`; the reason of the signal
+   */
+  async open(source: GitModuleSource, signal: AbortSignal): Promise<ModuleFileTree> {
+    return await this.#attempt(source, signal, async (session, opened) => {
+      const { entries, commit, moving } = await session.fetch(source, { prefix: '', depth: 0 })
+      const layout = flattenModuleTree(entries, { limits: this.#options.limits, stripTopDirectory: false })
+      return new GitTree({ kind: 'commit', commit, moving }, layout, opened.move())
+    })
+  }
+
+  /**
+   * The commit that a tag or branch points to now. Undefined if the source names a commit.
+   * @throws the same errors as `open`
+   */
+  async currentCommit(source: GitModuleSource, signal: AbortSignal): Promise<string | undefined> {
+    if (source.ref !== undefined && isFullCommitId(source.ref)) return undefined
+    return await this.#attempt(source, signal, async (session) => (await session.resolve(source)).commit)
+  }
+
+  /**
+   * Runs `work` with a git that can connect to the source's host, and retries after transient failures.
+   * @throws the same errors as `open`, and those of `work`
+   */
+  async connect<T>(
+    source: GitModuleSource,
+    signal: AbortSignal,
+    work: (git: GitCommandRunner) => Promise<T>,
+  ): Promise<T> {
+    return await this.#attempt(source, signal, (session) => session.connect(source, work))
+  }
+
+  /** Runs `work` in a new session, and retries after transient failures. Disposes of `opened` afterward. */
+  async #attempt<T>(
+    source: GitModuleSource,
+    signal: AbortSignal,
+    work: (session: GitFetchSession, opened: AsyncDisposableStack) => Promise<T>,
+  ): Promise<T> {
+    this.#assertAllowed(source)
+    const { retries, observer, log } = this.#options
+    const { url } = source
+    const attempts = new RequestRetrier({
+      url,
+      signal,
+      retries,
+      maxWaitMs: MAX_WAIT_MS,
+      observer,
+      log,
+      random: Math.random,
+    })
+    return await attempts.run(async () => {
+      await using opened = new AsyncDisposableStack()
+      const session = await this.#startSession(opened, signal)
+      return await session.run(source, () => work(session, opened))
+    })
+  }
+
+  async #startSession(opened: AsyncDisposableStack, signal: AbortSignal): Promise<GitFetchSession> {
+    const { workspaces, assertUrlAllowed, dial, limits, idleTimeoutMs, observer, allowFile = false } = this.#options
+    const { credentials, ca, userAgent } = this.#options
+    const workspace = opened.use(await workspaces.create())
+    const received = (host: string, bytes: number): void => observer.received(host, bytes)
+    const maxBytes = limits.downloadBytes
+    const proxy = opened.use(await GitEgressProxy.start({ assertUrlAllowed, dial, maxBytes, idleTimeoutMs, received }))
+    const directory = workspace.path
+    const env = await workspace.run(() =>
+      makeGitEnvironment({ credentials, ca, userAgent, directory, proxy, allowFile }),
+    )
+    return new GitFetchSession({
+      workspace,
+      proxy,
+      env,
+      credentials,
+      acceptedAuthHeaders: this.#acceptedAuthHeaders,
+      rateLimits: this.#rateLimits,
+      opened,
+      signal,
+      limits,
+      assertAllowed: (url) => this.#assertAllowed(url),
+    })
+  }
+
+  /** Checks a source before git runs, because our message says more than git's. */
+  #assertAllowed({ url }: GitModuleSource): void {
+    const scheme = url.protocol.slice(0, -1)
+    if (scheme === 'file' && this.#options.allowFile === true) return
+    if (scheme !== 'https' && scheme !== 'ssh')
+      throw rejectedSourceError(`git::${scheme}`, 'only https and ssh are allowed for repositories')
+    this.#options.assertUrlAllowed(new URL(`https://${url.hostname}:${url.port || (scheme === 'ssh' ? 22 : 443)}/`))
+    if (scheme === 'https') return
+    const host = formatSshHost(url)
+    const { sshKeyFile, knownHostsFile } = this.#options.credentials.get(host) ?? {}
+    if (sshKeyFile === undefined || knownHostsFile === undefined) {
+      throw rejectedSourceError(
+        'git::ssh',
+        `set hosts.${host}.sshKeyFile and hosts.${host}.knownHostsFile, or let the registry name an https URL`,
+      )
+    }
+  }
+}
+
+class GitTree implements ModuleFileTree {
+  readonly revision: ModuleFileTree['revision']
+  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly notes: readonly string[]
+  readonly #resources: AsyncDisposableStack
+
+  constructor(
+    revision: ModuleFileTree['revision'],
+    layout: FlattenedModuleTree<GitBlobLocation>,
+    resources: AsyncDisposableStack,
+  ) {
+    this.revision = revision
+    this.notes = layout.notes
+    this.#resources = resources
+    this.files = new Map(
+      [...layout.files].map(([path, { size, executable, content }]) => [
+        path,
+        { size, executable, read: () => content.objects.read(content.id, size) },
+      ]),
+    )
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#resources[Symbol.asyncDispose]()
+  }
+}

@@ -1,0 +1,134 @@
+import type { Dispatcher } from 'undici'
+import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
+import type { BasicAuthLogin } from '../../base/net/basic-auth.ts'
+import { ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
+import { runHedgedRequest } from './hedge.ts'
+import type { UpstreamMetadataResponse } from './http-client.ts'
+import { JsonDepthPruner } from './json-depth-pruner.ts'
+import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
+import { findContentLength, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import { parseContentEncodings, readDecodedBody } from './response-body.ts'
+import { RequestRetrier, type RetryOptions } from './retry.ts'
+import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions } from './status.ts'
+import { responseTooLargeError, toUpstreamError } from './upstream-errors.ts'
+
+export interface MetadataFetchOptions {
+  readonly url: URL
+  readonly dispatcher: Dispatcher
+  readonly headers: Readonly<Record<string, string>>
+  readonly trusted: boolean
+  readonly login: BasicAuthLogin | undefined
+  readonly form?: string | undefined
+  readonly maxRedirects: number
+  readonly maxBytes: number
+  readonly outlineDepth: number | undefined
+  readonly memory: DisposableStack | undefined
+  readonly headersTimeoutMs: number
+  readonly body: ResponseStatusCheckOptions
+  readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
+}
+
+// Clients wait 8 s for metadata. After a longer pause they would be gone.
+const maxWaitMs = 7_000
+const maxErrorBytes = 65_536
+// By then, a client has given up. An origin that is only slow is not queried twice before that.
+const hedgeAfterMs = 9_000
+/** The limit for one response in memory. A larger response can only be read as an outline. */
+const maxKeptBytes = 8_000_000
+/** Smaller responses never wait for memory, because the number of connections to their origin bounds them. */
+const smallBytes = 256_000
+
+// Both totals are for all origins of the process.
+const receiving = new ResourceBudget({
+  name: 'large responses from origins (32 MB together)',
+  total: 32_000_000,
+  maxWaitMs: 30_000,
+})
+/** Parsing and storing a list takes about ten times its size. */
+const parsing = new ResourceBudget({
+  name: 'version lists being parsed (6 MB together)',
+  total: 6_000_000,
+  maxWaitMs: 30_000,
+})
+
+/** Implements `OriginClient.fetchMetadata`. */
+export async function fetchMetadataWithRetries(
+  rules: OriginRequestRules,
+  job: MetadataFetchOptions,
+): Promise<UpstreamMetadataResponse> {
+  if (job.form !== undefined) {
+    return await new RequestRetrier({ ...job.retry, retries: 0, url: job.url, maxWaitMs: 0 }).run(() =>
+      fetchOnce(rules, job),
+    )
+  }
+  const retries = new RequestRetrier({ ...job.retry, url: job.url, maxWaitMs })
+  const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
+  return await retries.run(() => runHedgedRequest(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
+}
+
+async function fetchOnce(rules: OriginRequestRules, job: MetadataFetchOptions): Promise<UpstreamMetadataResponse> {
+  const response = await requestFollowingRedirects(rules, {
+    ...job,
+    headers: { ...job.headers, 'accept-encoding': 'gzip' },
+    signal: job.body.signal,
+  })
+  await assertNoOutageOrRateLimit(response, job.body)
+  const body = response.status < 300 ? await readFullBody(response, job) : await readErrorBody(response, job)
+  return {
+    url: response.url,
+    status: response.status,
+    mediaType: getResponseMediaType(response),
+    terraformGet: findResponseHeader(response, 'x-terraform-get'),
+    errorCode: findResponseHeader(response, ERROR_CODE_HEADER),
+    body,
+  }
+}
+
+async function readFullBody(
+  response: OriginResponse,
+  { maxBytes, outlineDepth, memory, body }: MetadataFetchOptions,
+): Promise<Buffer> {
+  const { url } = response
+  const declaredBytes = parseContentEncodings(response).length === 0 ? findContentLength(response) : undefined
+  if (declaredBytes !== undefined && declaredBytes > maxBytes) {
+    response.body.destroy()
+    throw responseTooLargeError(url, maxBytes)
+  }
+  const outline = outlineDepth === undefined ? undefined : new JsonDepthPruner(outlineDepth)
+  const chunks: Buffer[] = []
+  let [read, kept] = [0, 0]
+  const reserve = (budget: ResourceBudget, bytes: number): Promise<Disposable> =>
+    budget.acquire(bytes, body.signal).catch((error: unknown) => {
+      throw toUpstreamError(error, { url, signal: body.signal })
+    })
+  using shares = new DisposableStack()
+  for await (const received of readDecodedBody(response, body)) {
+    const chunk = outline?.filter(received) ?? received
+    const becomesLarge = kept <= smallBytes && kept + chunk.length > smallBytes
+    read += received.length
+    kept += chunk.length
+    if (read > maxBytes) throw responseTooLargeError(url, maxBytes)
+    if (kept > maxKeptBytes) throw responseTooLargeError(url, maxKeptBytes)
+    if (becomesLarge) shares.use(await reserve(receiving, Math.min(declaredBytes ?? maxBytes, maxKeptBytes)))
+    if (chunk.length > 0) chunks.push(chunk)
+  }
+  if (memory !== undefined) {
+    const share = await reserve(parsing, kept)
+    // The caller may be done by now, if this is the slower of two attempts.
+    const owner = memory.disposed ? shares : memory
+    owner.use(share)
+  }
+  return Buffer.concat(chunks)
+}
+
+async function readErrorBody(response: OriginResponse, { maxBytes, body }: MetadataFetchOptions): Promise<Buffer> {
+  const limit = Math.min(maxBytes, maxErrorBytes)
+  const chunks: Buffer[] = []
+  let length = 0
+  for await (const chunk of readDecodedBody(response, body)) {
+    chunks.push(chunk)
+    length += chunk.length
+    if (length >= limit) break
+  }
+  return body.credentials.redact(Buffer.concat(chunks).subarray(0, limit))
+}

@@ -1,0 +1,45 @@
+import type { ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
+import type { RemoteModuleSource } from '../../../terraform/protocol/module-source.ts'
+import type { GitFetcher } from '../git/git-fetcher.ts'
+import type { OriginClient } from '../http-client.ts'
+import type { UpstreamRequest } from '../provider-upstream.ts'
+import { openHttpModuleArchive } from './http-archive.ts'
+import { followTerraformGetRedirects } from './terraform-get-redirects.ts'
+import type { TempWorkspaceFactory } from './workspace.ts'
+
+/** The caller closes all of these. */
+export interface ModuleSourceFetcherParts {
+  readonly client: OriginClient
+  readonly git: GitFetcher
+  readonly workspaces: TempWorkspaceFactory
+  readonly limits: ModuleSizeLimits
+}
+
+/** Fetches the files of modules from where an origin says they are: git repositories and archives. */
+export class ModuleSourceFetcher {
+  readonly #parts: ModuleSourceFetcherParts
+
+  constructor(parts: ModuleSourceFetcherParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Follows a location that names a page instead of the files.
+   * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
+   */
+  follow(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleDownloadLocation> {
+    return followTerraformGetRedirects(location, this.#parts.client, request)
+  }
+
+  /** Implements `ModuleUpstream.open`. */
+  open({ source, withOriginToken }: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleFileTree> {
+    if (source.kind === 'git') return this.#parts.git.open(source, request.signal)
+    return openHttpModuleArchive(source, this.#parts, { ...request, trusted: withOriginToken })
+  }
+
+  /** Implements `ModuleUpstream.currentCommit`. */
+  async currentCommit(source: RemoteModuleSource, { signal }: UpstreamRequest): Promise<string | undefined> {
+    return source.kind === 'git' ? await this.#parts.git.currentCommit(source, signal) : undefined
+  }
+}

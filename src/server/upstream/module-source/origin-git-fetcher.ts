@@ -1,0 +1,44 @@
+import { createProxySelector } from '../../../base/net/proxy.ts'
+import { createSsrfSafeDialer } from '../git/dial.ts'
+import type { GitCredentials } from '../git/git-credentials.ts'
+import { GitFetcher, type GitFetcherOptions } from '../git/git-fetcher.ts'
+import type { OriginClientOptions } from '../origin-client.ts'
+import { createOutboundUrlGuard } from '../outbound-url-guard.ts'
+import { createTlsTrustStore } from '../tls-trust-store.ts'
+
+export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile'> & {
+  readonly credentials: ReadonlyMap<string, GitCredentials>
+}
+
+/** The fetcher for the repositories that an origin points to. It follows the rules of the origin's other requests. */
+export function createOriginGitFetcher(client: OriginClientOptions, git: OriginGitFetcherOptions): GitFetcher {
+  const { hostname, token, address, allowedHosts, ca, userAgent, idleTimeoutMs, retries, observer, log } = client
+  const current = token && {
+    get token() {
+      return token()
+    },
+  }
+  const own = git.credentials.get(hostname) ?? current
+  return new GitFetcher({
+    ...git,
+    credentials: own === undefined ? git.credentials : new Map([...git.credentials, [hostname, own]]),
+    assertUrlAllowed: createOutboundUrlGuard({
+      ...client,
+      allowHttp: false,
+      hasAddress: address !== undefined,
+      allowedHosts,
+    }),
+    dial: createSsrfSafeDialer({
+      ...client,
+      address,
+      proxies: createProxySelector(client.proxy),
+      roots: createTlsTrustStore(ca, client.hosts, client.allowLegacyTls),
+    }),
+    ca,
+    userAgent,
+    idleTimeoutMs,
+    retries,
+    observer,
+    log,
+  })
+}

@@ -1,0 +1,106 @@
+import { MirrorError } from '../../base/errors.ts'
+import { getHostPort, type HostPort } from '../../base/net/host-port.ts'
+import { parseRetryAfter } from './backoff.ts'
+import { findResponseHeader, type OriginResponse } from './response.ts'
+import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
+
+/** The first pause if a response does not say how long the limit lasts. Each further one is twice as long. */
+const FIRST_PAUSE_MS = 1_000
+const MAX_GUESSED_PAUSE_MS = 60_000
+const MAX_PAUSE_MS = 300_000
+/** GitHub states the end of its window as seconds since 1970, HCP Terraform as seconds from now. */
+const MAX_RESET_FROM_NOW = 1_000_000_000
+
+interface Pause {
+  readonly sinceMs: number
+  readonly untilMs: number
+  readonly status: number
+}
+
+/** Tracks which hosts are rate limiting us. No request is sent before a limit ends, because that would prolong it. */
+export class HostRateLimitTracker {
+  readonly #pauses = new Map<HostPort, Pause>()
+  readonly #now: () => number
+
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
+  assertNotPaused(url: URL): void {
+    const pause = this.#pauses.get(getHostPort(url))
+    if (pause !== undefined && this.#isActive(pause))
+      throw rateLimitedFailure(url, pause.status, pause.untilMs - this.#now())
+  }
+
+  /**
+   * Records a limit if the response states one: 429, or 403 with `Retry-After` or `X-RateLimit-Remaining: 0`.
+   * @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` if it does
+   */
+  assertNotLimited(response: OriginResponse): void {
+    const { status, url } = response
+    const authority = getHostPort(url)
+    const previous = this.#pauses.get(authority)
+    const isPaused = previous !== undefined && this.#isActive(previous)
+    if (!isRateLimitResponse(response)) {
+      if (!isPaused) this.#pauses.delete(authority)
+      return
+    }
+    throw this.add(url, status, this.#readPauseMs(response))
+  }
+
+  /**
+   * Records a rate limit of the URL's host, and returns the error for the request. `declaredMs` is how long the limit
+   * lasts according to the host.
+   */
+  add(url: URL, status: number, declaredMs?: number): AttemptFailed {
+    const authority = getHostPort(url)
+    const previous = this.#pauses.get(authority)
+    // Requests that were sent at the same time are limited together. That is one limit, not several.
+    if (declaredMs === undefined && previous !== undefined && this.#isActive(previous))
+      return rateLimitedFailure(url, previous.status, previous.untilMs - this.#now())
+    const pauseMs = declaredMs ?? this.#guessPauseMs(previous)
+    const sinceMs = this.#now()
+    this.#pauses.set(authority, { sinceMs, untilMs: sinceMs + pauseMs, status })
+    return rateLimitedFailure(url, status, pauseMs)
+  }
+
+  /** After the clock was set back, a limit of minutes must not last for hours. */
+  #isActive({ sinceMs, untilMs }: Pause): boolean {
+    const now = this.#now()
+    return sinceMs <= now && now < untilMs
+  }
+
+  #readPauseMs(response: OriginResponse): number | undefined {
+    const now = this.#now()
+    const retryAfterMs = parseRetryAfter(findResponseHeader(response, 'retry-after'), now)
+    const reset = Number(findResponseHeader(response, 'x-ratelimit-reset') ?? Number.NaN)
+    const resetMs = reset > MAX_RESET_FROM_NOW ? reset * 1_000 - now : reset * 1_000
+    const pauseMs = retryAfterMs ?? resetMs
+    return pauseMs > 0 ? Math.min(pauseMs, MAX_PAUSE_MS) : undefined
+  }
+
+  /** `previous` ended, and the host has not responded since. */
+  #guessPauseMs(previous: Pause | undefined): number {
+    const endedAgoMs = this.#now() - (previous?.untilMs ?? 0)
+    if (previous === undefined || endedAgoMs < 0 || endedAgoMs > MAX_GUESSED_PAUSE_MS) return FIRST_PAUSE_MS
+    return Math.min(2 * (previous.untilMs - previous.sinceMs), MAX_GUESSED_PAUSE_MS)
+  }
+}
+
+function isRateLimitResponse(response: OriginResponse): boolean {
+  if (response.status === 429) return true
+  if (response.status !== 403) return false
+  return (
+    findResponseHeader(response, 'retry-after') !== undefined ||
+    findResponseHeader(response, 'x-ratelimit-remaining') === '0'
+  )
+}
+
+function rateLimitedFailure(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
+  const fields = toUpstreamErrorFields(url)
+  const seconds = Math.ceil(retryAfterMs / 1_000)
+  const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${fields.upstreamUrl}); the next request is sent in ${seconds} s`
+  const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...fields, upstreamStatus, retryAfterMs })
+  return new AttemptFailed(failure, 'rate-limit', retryAfterMs)
+}

@@ -1,0 +1,336 @@
+import { mkdir, readdir, rm, stat, utimes } from 'node:fs/promises'
+import { join, sep } from 'node:path'
+import { LRUCache } from 'lru-cache'
+import { MirrorError } from '../../../base/errors.ts'
+import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { GitFetcher } from '../git/git-fetcher.ts'
+import type {
+  CommitTree,
+  GitRefLookupResult,
+  GitRepositoryStore,
+  IncomingGitBundle,
+  PinnedRefsForExport,
+  RepositoryIntegrityCheckOptions,
+  RepositoryUpdateOptions,
+  RepositoryUpdateResult,
+  StoredGitRepository,
+  TemporaryGitBundle,
+  UploadPackRequest,
+} from '../git-repository-store.ts'
+import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
+import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
+import { cloneBareRepository, type GitRemote, updateBareRepository } from './bare-repository-update.ts'
+import { createGitBundle, mergeBundleAndLocalRefs, translateGitBundleErrors, unpackGitBundle } from './bundles.ts'
+import { openCommitTree } from './commit-tree.ts'
+import {
+  createLocalGitRunner,
+  findExistingGitObjects,
+  gitCommandSucceeds,
+  readBranchesAndTags,
+  readDefaultBranch,
+  runGitShowRef,
+} from './local-git.ts'
+import { fetchOffBranchCommits, type OffBranchFetchOptions } from './off-branch-commits.ts'
+import { listOriginRefs, repositoryToGitSource, rethrow404AsModuleNotFound } from './origin-refs.ts'
+import { mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs, parseRetainedCommitRefs } from './refs.ts'
+import { isBundleOlderThanRepository, writeRefsSeenAt } from './refs-date.ts'
+import {
+  hasAllGitObjects,
+  invalidateBareRepository,
+  RepositoryDamageChecker,
+  readInodeNumber,
+} from './repository-damage-checker.ts'
+import { resolveLocalGitRef } from './resolve-ref.ts'
+import { runGitUploadPack } from './upload-pack.ts'
+import { UploadPackResponseCache } from './upload-pack-response-cache.ts'
+
+export interface BareRepositoryStoreParts {
+  /** The directory of all copies. */
+  readonly directory: string
+  readonly workspaces: TempWorkspaceFactory
+  /** The size limit of a bundle. */
+  readonly maxBytes: Reloadable<number>
+  /** The fetcher that applies a host's connection rules. */
+  readonly getGitFetcher: (host: string) => GitFetcher
+  /** The URL below which a host has its repositories, and which commits may be requested from it. */
+  readonly getHostSettings: (
+    host: string,
+  ) => { readonly base: string } & Pick<OffBranchFetchOptions, 'allowsUnlisted' | 'isMirror'>
+  /** Whether every client that may have a repository may also have the one that it was renamed to. */
+  readonly mayFollowRename: (from: RepositoryAddress, to: RepositoryAddress) => boolean
+  /** The commits that pin sets record. */
+  readonly getPinnedCommits: (address: RepositoryAddress) => string[]
+  /** True if a damaged copy stays, because there is nothing to clone it from. */
+  readonly keepsDamaged: (host: string) => boolean
+  readonly shutdown: AbortSignal
+}
+
+/** These can be empty, and some backups drop empty directories. Git then no longer recognizes the repository. */
+const REQUIRED_DIRECTORIES = ['refs', 'objects', 'objects/pack']
+
+/** Bare repositories below one directory: `github.com/acme/net.git`. */
+export class BareRepositoryStore implements GitRepositoryStore {
+  readonly #parts: BareRepositoryStoreParts
+  readonly #responses = new UploadPackResponseCache()
+  readonly #cleanup = new BareRepositoryCleaner()
+  readonly #checks = new RepositoryDamageChecker()
+  /** Commits that an origin did not have, so that not every update requests them again. */
+  readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: 60 * 60_000 })
+  /** Copies whose required directories were recently ensured. */
+  readonly #completed = new LRUCache<string, true>({ max: 10_000, ttl: 60_000 })
+
+  constructor(parts: BareRepositoryStoreParts) {
+    this.#parts = parts
+  }
+
+  async *list(): AsyncIterable<StoredGitRepository> {
+    const { directory } = this.#parts
+    for (const path of await findRepositories(directory)) {
+      const [host = '', ...segments] = path.split(sep)
+      const address = parseRepositoryAddress(host.replace('_', ':'), segments.join('/'))
+      if (await this.has(address)) yield await this.#describe(address)
+      else await rm(join(directory, path), { recursive: true, force: true })
+    }
+  }
+
+  async touch(address: RepositoryAddress): Promise<StoredGitRepository | undefined> {
+    if (!(await this.has(address))) return undefined
+    const now = new Date()
+    await utimes(join(this.#getDirectory(address), 'HEAD'), now, now)
+    return await this.#describe(address)
+  }
+
+  async delete(address: RepositoryAddress): Promise<void> {
+    const copy = this.#getDirectory(address)
+    // First, so that a crash leaves no copy that looks complete.
+    await rm(join(copy, 'HEAD'), { force: true })
+    this.#responses.invalidate(copy)
+    await rm(copy, { recursive: true, force: true })
+  }
+
+  async has(address: RepositoryAddress): Promise<boolean> {
+    const copy = this.#getDirectory(address)
+    if ((await readInodeNumber(join(copy, 'HEAD'))) === undefined) return false
+    if (!this.#completed.has(copy)) {
+      // Not recursive, which would bring back a copy that was just deleted.
+      for (const name of REQUIRED_DIRECTORIES) await mkdir(join(copy, name)).catch(() => undefined)
+      this.#completed.set(copy, true)
+    }
+    return true
+  }
+
+  async update(address: RepositoryAddress, options: RepositoryUpdateOptions): Promise<RepositoryUpdateResult> {
+    const { getGitFetcher, getHostSettings, mayFollowRename, getPinnedCommits } = this.#parts
+    const { base, ...rules } = getHostSettings(address.host)
+    const { wanted = [], signal } = options
+    const copy = this.#getDirectory(address)
+    const lost = this.#lost.get(copy) ?? new Set()
+    this.#lost.set(copy, lost, { noUpdateTTL: true })
+    return await getGitFetcher(address.host)
+      .connect(repositoryToGitSource(address, base), signal, async (git) => {
+        const seenAt = Date.now()
+        const { url, listing } = await listOriginRefs(git, address, { ...options, base, mayFollowRename })
+        // Git takes some error pages with status 200 for an empty repository.
+        if (listing === '' && (await this.has(address)) && (await runGitShowRef(git, copy)) !== '')
+          throw invalidUpstreamResponseError(
+            url,
+            'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
+          )
+        const remote = { git, url, lost, refs: parseBranchesAndTags(listing), pinned: getPinnedCommits(address) }
+        const updated = await this.#cloneOrUpdate(address, remote, options)
+        await writeRefsSeenAt(copy, seenAt)
+        if (wanted.length === 0) return updated
+        return await this.#addOffBranchCommits(updated, remote, copy, {
+          wanted,
+          listed: parseNonBranchNonTagRefs(listing),
+          ...rules,
+        })
+      })
+      .catch(rethrow404AsModuleNotFound)
+      .finally(() => this.#responses.invalidate(this.#getDirectory(address)))
+  }
+
+  async import(
+    address: RepositoryAddress,
+    bundle: IncomingGitBundle,
+    options: RepositoryUpdateOptions,
+  ): Promise<RepositoryUpdateResult> {
+    const { workspaces } = this.#parts
+    const maxBytes = this.#parts.maxBytes()
+    if (bundle.size > maxBytes) {
+      const message = `its git bundle is larger than the limit of ${maxBytes} bytes (archives.maxArchiveSize)`
+      throw new MirrorError('UPSTREAM_TOO_LARGE', message, {
+        ...toUpstreamErrorFields(new URL(`https://${address.host}/${address.path}`)),
+        maxBytes,
+      })
+    }
+    await using workspace = await workspaces.create()
+    return await translateGitBundleErrors(workspace, 'import', async () => {
+      const unpacked = await unpackGitBundle(createLocalGitRunner(workspace.path, options.signal), bundle)
+      const copy = this.#getDirectory(address)
+      const isOlder = await isBundleOlderThanRepository(bundle.seenAt, copy)
+      // This is the only way to repair a copy of a sealed mirror.
+      const isIntact = await this.isIntact(address, options)
+      const merged = isIntact ? await mergeBundleAndLocalRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
+      // A root module may refer to any commit that clients could get so far.
+      const served = merged ? mapRefsToObjectIds(merged.stored, 'commit').values() : []
+      const remote = { ...unpacked, pinned: [...this.#parts.getPinnedCommits(address), ...served] }
+      const updated = merged
+        ? { ...(await this.#cloneOrUpdate(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
+        : await cloneBareRepository(remote, copy, options)
+      const hasBundledRefs =
+        isOlder === undefined
+          ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
+          : !isOlder
+      if (merged === undefined || hasBundledRefs) await writeRefsSeenAt(copy, bundle.seenAt)
+      if (remote.kept.size === 0) return updated
+      const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
+      return await this.#addOffBranchCommits(updated, remote, copy, wanted)
+    }).finally(() => this.#responses.invalidate(this.#getDirectory(address)))
+  }
+
+  async export(
+    address: RepositoryAddress,
+    signal: AbortSignal,
+    refs?: PinnedRefsForExport,
+  ): Promise<TemporaryGitBundle | undefined> {
+    await using opened = new AsyncDisposableStack()
+    const workspace = opened.use(await this.#parts.workspaces.create())
+    const git = createLocalGitRunner(workspace.path, signal)
+    const pinned = { own: [], all: [], ...refs, commits: this.#parts.getPinnedCommits(address) }
+    const bundle = await translateGitBundleErrors(workspace, 'export', () =>
+      createGitBundle(git, this.#getDirectory(address), pinned),
+    )
+    if (bundle === undefined) return undefined
+    const resources = opened.move()
+    return { ...bundle, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+  }
+
+  async commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
+    const copy = this.#getDirectory(address)
+    const listing = await runGitShowRef(createLocalGitRunner(copy, signal), copy)
+    return new Map([
+      ...mapRefsToObjectIds(parseBranchesAndTags(listing), 'commit'),
+      ...parseRetainedCommitRefs(listing),
+    ])
+  }
+
+  head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined> {
+    const copy = this.#getDirectory(address)
+    return readDefaultBranch(createLocalGitRunner(copy, signal), copy)
+  }
+
+  resolve(
+    address: RepositoryAddress,
+    ref: string | undefined,
+    signal: AbortSignal,
+  ): Promise<GitRefLookupResult | undefined> {
+    return resolveLocalGitRef(this.#getDirectory(address), ref ?? 'HEAD', signal)
+  }
+
+  findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>> {
+    const copy = this.#getDirectory(address)
+    return findExistingGitObjects(createLocalGitRunner(copy, signal), copy, commits)
+  }
+
+  async diff(address: RepositoryAddress, commits: readonly [string, string], signal: AbortSignal): Promise<string[]> {
+    const cwd = this.#getDirectory(address)
+    const names = await createLocalGitRunner(cwd, signal).run(['diff-tree', '-r', '-z', '--name-only', ...commits], {
+      cwd,
+    })
+    return names.split('\0').slice(0, -1)
+  }
+
+  open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree> {
+    return openCommitTree(this.#getDirectory(address), commit, signal)
+  }
+
+  async isIntact(address: RepositoryAddress, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
+    return (await this.has(address)) && (await hasAllGitObjects(this.#getDirectory(address), options))
+  }
+
+  async runMaintenance(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
+    const copy = this.#getDirectory(address)
+    const inode = await readInodeNumber(copy)
+    if (!(await this.#checks.findsDamagedPacks(copy, signal))) await this.#cleanup.repack(copy, signal)
+    else if (!this.#parts.keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
+  }
+
+  async serveUploadPack(
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+  ): Promise<AsyncIterable<Uint8Array> | undefined> {
+    return await this.#responses.serve(this.#getDirectory(address), request, () =>
+      this.#runUploadPack(address, request),
+    )
+  }
+
+  async #runUploadPack(
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+  ): ReturnType<GitRepositoryStore['serveUploadPack']> {
+    const copy = this.#getDirectory(address)
+    const inode = await readInodeNumber(copy)
+    return await runGitUploadPack(copy, request, async () => {
+      const { shutdown: signal, keepsDamaged } = this.#parts
+      const isDamaged = await this.#checks.confirmsDamage(copy, () => this.isIntact(address, { signal }))
+      if (isDamaged && !keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
+      return isDamaged
+    })
+  }
+
+  async #cloneOrUpdate(
+    address: RepositoryAddress,
+    remote: GitRemote,
+    options: RepositoryUpdateOptions,
+  ): Promise<RepositoryUpdateResult> {
+    const copy = this.#getDirectory(address)
+    if (!(await this.has(address))) return await cloneBareRepository(remote, copy, options)
+    await this.#cleanup.removeLeftovers(copy)
+    try {
+      return await updateBareRepository(remote, copy, options)
+    } catch (error) {
+      await this.#cleanup.removeLeftovers(copy)
+      // Git cannot even list the refs if one of their objects is unreadable.
+      const isDamaged =
+        !this.#parts.keepsDamaged(address.host) && !(await gitCommandSucceeds(readBranchesAndTags(remote.git, copy)))
+      if (isDamaged) return await cloneBareRepository(remote, copy, options)
+      throw error
+    }
+  }
+
+  async #addOffBranchCommits(
+    updated: RepositoryUpdateResult,
+    remote: GitRemote,
+    copy: string,
+    wanted: OffBranchFetchOptions,
+  ): Promise<RepositoryUpdateResult> {
+    try {
+      return (await fetchOffBranchCommits(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
+    } finally {
+      await this.#cleanup.removeLeftovers(copy)
+    }
+  }
+
+  async #describe(address: RepositoryAddress): Promise<StoredGitRepository> {
+    const copy = this.#getDirectory(address)
+    const { mtimeMs } = await stat(join(copy, 'HEAD'))
+    const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))
+    return { address, bytes: await measureDiskUsage(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
+  }
+
+  #getDirectory({ host, path }: RepositoryAddress): string {
+    return join(this.#parts.directory, host.replace(':', '_'), `${path}.git`)
+  }
+}
+
+/** The paths of all bare repositories below a directory. */
+async function findRepositories(directory: string, below = ''): Promise<string[]> {
+  const entries = await readdir(join(directory, below), { withFileTypes: true }).catch(() => [])
+  const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))
+  const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(directory, path)))
+  return (await Promise.all(nested)).flat()
+}

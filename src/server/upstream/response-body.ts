@@ -1,0 +1,152 @@
+import { performance } from 'node:perf_hooks'
+import { pipeline, Readable, type Transform } from 'node:stream'
+import { createBrotliDecompress, createGunzip, createInflate, createZstdDecompress } from 'node:zlib'
+import type { UpstreamMetricsObserver } from './observer.ts'
+import { findResponseHeader, type OriginResponse } from './response.ts'
+import {
+  invalidUpstreamResponseError,
+  toUpstreamError,
+  truncatedResponseError,
+  type UpstreamErrorContext,
+  WaitExceeded,
+} from './upstream-errors.ts'
+
+export interface BodyReadOptions {
+  readonly signal: AbortSignal
+  readonly observer: UpstreamMetricsObserver
+  /** How long the upstream may send nothing. Time in which no one reads does not count. */
+  readonly idleTimeoutMs: number
+  /** Lowest average over each `idleTimeoutMs` of waiting; 0 for no minimum. */
+  readonly minBytesPerSecond: number
+}
+
+const maxEncodings = 4
+
+const DECODERS = new Map<string, () => Transform>([
+  ['gzip', createGunzip],
+  ['x-gzip', createGunzip],
+  ['deflate', createInflate],
+  ['br', createBrotliDecompress],
+  ['zstd', createZstdDecompress],
+])
+
+/**
+ * The content encodings of a response, outermost last. Like clients, this ignores unknown encodings, because object
+ * stores echo whatever was set at upload, such as `aws-chunked` or `UTF-8`.
+ */
+export function parseContentEncodings(response: OriginResponse): readonly string[] {
+  const header = findResponseHeader(response, 'content-encoding') ?? ''
+  return header
+    .split(',')
+    .map((name) => name.trim().toLowerCase())
+    .filter((name) => DECODERS.has(name))
+}
+
+/**
+ * Reads and decodes a response body, in constant memory. Leaving the loop early closes the connection.
+ * @throws MirrorError `UPSTREAM_INVALID` for a broken encoding, or AttemptFailed if the body is truncated, stalled or
+ *   too slow
+ */
+export async function* readDecodedBody(
+  response: OriginResponse,
+  options: BodyReadOptions,
+): AsyncGenerator<Buffer, void, undefined> {
+  const context: UpstreamErrorContext = { url: response.url, signal: options.signal }
+  try {
+    const decoders = createDecoders(response)
+    const wire = readWire(response, options)
+    yield* decoders.length === 0 ? wire : decode(wire, decoders, context)
+  } finally {
+    response.body.destroy()
+  }
+}
+
+async function* decode(
+  wire: AsyncIterable<Buffer>,
+  decoders: readonly Transform[],
+  { url, signal }: UpstreamErrorContext,
+): AsyncGenerator<Buffer, void, undefined> {
+  let wireError: unknown
+  const source = Readable.from(wire, { objectMode: false }).on('error', (error) => {
+    wireError = error
+  })
+  const decoded = pipeline([source, ...decoders], () => undefined)
+  try {
+    for await (const chunk of Readable.prototype.iterator.call(decoded)) yield chunk
+  } catch (error) {
+    if (wireError !== undefined) throw wireError
+    if (signal.aborted) throw toUpstreamError(error, { url, signal })
+    // A truncated body without a declared length looks complete. Only its encoding shows that the end is missing.
+    if (error instanceof Error && 'code' in error && error.code === 'Z_BUF_ERROR') {
+      throw truncatedResponseError(url, 'the response was interrupted', error)
+    }
+    throw invalidUpstreamResponseError(url, 'its content encoding is broken', error)
+  }
+}
+
+function createDecoders(response: OriginResponse): Transform[] {
+  const encodings = parseContentEncodings(response)
+  if (encodings.length > maxEncodings)
+    throw invalidUpstreamResponseError(response.url, `it has ${encodings.length} content encodings`)
+  return encodings.toReversed().flatMap((encoding) => DECODERS.get(encoding)?.() ?? [])
+}
+
+async function* readWire(response: OriginResponse, options: BodyReadOptions): AsyncGenerator<Buffer, void, undefined> {
+  const { body, url } = response
+  const { observer, signal, idleTimeoutMs } = options
+  const rate = new MinimumRate(options)
+  const chunks = body.iterator({ destroyOnReturn: true })
+  let waiting = false
+  // Refreshing one timer costs a tenth of creating one for each wait.
+  const timer = setTimeout(() => {
+    if (waiting) body.destroy(new WaitExceeded(`no data for ${idleTimeoutMs} ms`, idleTimeoutMs))
+  }, idleTimeoutMs)
+  try {
+    for (;;) {
+      waiting = true
+      timer.refresh()
+      const started = performance.now()
+      const next = await chunks.next()
+      waiting = false
+      if (next.done === true) return
+      observer.received(url.host, next.value.length)
+      rate.count(next.value.length, performance.now() - started)
+      yield next.value
+    }
+  } catch (error) {
+    if (error instanceof WaitExceeded || signal.aborted) throw toUpstreamError(error, { url, signal })
+    throw truncatedResponseError(url, 'the response was interrupted', error)
+  } finally {
+    clearTimeout(timer)
+    body.destroy()
+  }
+}
+
+/** Measures only the time spent waiting for the upstream, so a slow client never counts against it. */
+class MinimumRate {
+  readonly #windowMs: number
+  readonly #minBytesPerSecond: number
+  #waitedMs = 0
+  #bytes = 0
+
+  constructor(options: BodyReadOptions) {
+    this.#windowMs = options.idleTimeoutMs
+    this.#minBytesPerSecond = options.minBytesPerSecond
+  }
+
+  /** @throws WaitExceeded if the average of a window is below the minimum */
+  count(bytes: number, waitedMs: number): void {
+    this.#bytes += bytes
+    this.#waitedMs += waitedMs
+    if (this.#waitedMs < this.#windowMs) return
+    const bytesPerSecond = Math.round((this.#bytes * 1_000) / this.#waitedMs)
+    if (bytesPerSecond < this.#minBytesPerSecond) {
+      throw new WaitExceeded(
+        `${bytesPerSecond} bytes/s is below the minimum of ${this.#minBytesPerSecond}`,
+        Math.round(this.#waitedMs),
+      )
+    }
+    this.#waitedMs = 0
+    this.#bytes = 0
+  }
+}

@@ -1,0 +1,185 @@
+import type { Dispatcher } from 'undici'
+import type { BasicAuthLogin } from '../../base/net/basic-auth.ts'
+import type { ArchiveChunk, ArchiveStream } from './provider-upstream.ts'
+import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
+import { findContentLength, findResponseHeader, type OriginResponse } from './response.ts'
+import { parseContentEncodings, readDecodedBody } from './response-body.ts'
+import { RequestRetrier, type RetryOptions } from './retry.ts'
+import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions, readUpstreamStatusError } from './status.ts'
+import { AttemptFailed, responseTooLargeError, truncatedResponseError } from './upstream-errors.ts'
+
+export interface ResumableDownloadOptions {
+  readonly url: URL
+  readonly dispatcher: Dispatcher
+  readonly headers: Readonly<Record<string, string>>
+  readonly maxBytes: number
+  /** The host of `url` may receive the origin's token. */
+  readonly trusted: boolean
+  readonly login: BasicAuthLogin | undefined
+  readonly headersTimeoutMs: number
+  readonly body: ResponseStatusCheckOptions
+  readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
+}
+
+const maxRedirects = 10
+/** Caps the wait for rate limits. Clients have no timeout for archives, but should not wait for hours. */
+const maxWaitMs = 180_000
+/**
+ * How long an interrupted download waits for its origin to come back. Terraform does not retry archives, so a short
+ * restart of the origin would otherwise fail a whole `terraform init`.
+ */
+const reconnectWindowMs = 30_000
+/** An attempt that received this many bytes counts as progress. */
+const progressBytes = 1_000_000
+
+/** Implements `OriginClient.openResumableDownload`. */
+export async function openResumableDownload(
+  rules: OriginRequestRules,
+  job: ResumableDownloadOptions,
+): Promise<ArchiveStream> {
+  const download = new ResumableDownload(rules, job)
+  await download.open()
+  return download
+}
+
+/** What identifies an archive, so that a later response can be recognized as its remaining part. */
+interface Entity {
+  /** Strong ETag or Last-Modified, for `If-Range`. */
+  readonly validator: string | undefined
+  readonly etag: string | undefined
+  /** Length of the whole archive. Undefined if it was not declared, or if the body is encoded. */
+  readonly size: number | undefined
+  readonly resumable: boolean
+}
+
+class ResumableDownload implements ArchiveStream {
+  readonly #rules: OriginRequestRules
+  readonly #job: ResumableDownloadOptions
+  readonly #retries: RequestRetrier
+  #response: OriginResponse | undefined
+  #entity: Entity = { validator: undefined, etag: undefined, size: undefined, resumable: false }
+  #received = 0
+
+  constructor(rules: OriginRequestRules, job: ResumableDownloadOptions) {
+    this.#rules = rules
+    this.#job = job
+    this.#retries = new RequestRetrier({ ...job.retry, url: job.url, maxWaitMs })
+  }
+
+  get size(): number | undefined {
+    return this.#entity.size
+  }
+
+  async open(): Promise<void> {
+    await this.#retries.run(() => this.#openFromStart())
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
+    for (;;) {
+      const before = this.#received
+      try {
+        yield* this.#readChunks()
+        return
+      } catch (error) {
+        if (!(error instanceof AttemptFailed)) throw error
+        if (this.#received - before >= progressBytes) this.#retries.reset()
+        await this.#retries.pause(error)
+      }
+      const { retry, url } = this.#job
+      const reopening = new RequestRetrier({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
+      const resumed = await reopening.run(() => this.#reopen())
+      if (resumed) continue
+      // Restart even if nothing was received, because the new response may declare another length.
+      this.#received = 0
+      yield { kind: 'restart' }
+    }
+  }
+
+  async *#readChunks(): AsyncGenerator<ArchiveChunk, void, undefined> {
+    const response = this.#response
+    if (response === undefined) throw new Error('an archive can be read only once')
+    this.#response = undefined
+    const { maxBytes, body } = this.#job
+    for await (const bytes of readDecodedBody(response, body)) {
+      this.#received += bytes.length
+      if (this.#received > maxBytes) throw responseTooLargeError(response.url, maxBytes)
+      yield { kind: 'bytes', bytes }
+    }
+    const { size } = this.#entity
+    if (size !== undefined && size !== this.#received) {
+      throw truncatedResponseError(
+        response.url,
+        `the archive has ${this.#received} of the ${size} bytes that were announced`,
+      )
+    }
+  }
+
+  /** Resumes the download where it was interrupted, or else restarts it. Returns true if it was resumed. */
+  async #reopen(): Promise<boolean> {
+    if (this.#received > 0 && this.#entity.resumable) {
+      const response = await this.#send({
+        range: `bytes=${this.#received}-`,
+        ...(this.#entity.validator !== undefined && { 'if-range': this.#entity.validator }),
+      })
+      if (isContinuation(response, this.#entity, this.#received)) {
+        this.#response = response
+        return true
+      }
+      if (response.status === 200) {
+        this.#begin(response)
+        return false
+      }
+      response.body.destroy()
+    }
+    await this.#openFromStart()
+    return false
+  }
+
+  async #openFromStart(): Promise<void> {
+    const response = await this.#send({})
+    if (response.status !== 200) throw await readUpstreamStatusError(response, this.#job.body)
+    this.#begin(response)
+  }
+
+  #begin(response: OriginResponse): void {
+    const entity = readEntity(response)
+    if (entity.size !== undefined && entity.size > this.#job.maxBytes) {
+      response.body.destroy()
+      throw responseTooLargeError(response.url, this.#job.maxBytes)
+    }
+    this.#entity = entity
+    this.#response = response
+  }
+
+  async #send(headers: Readonly<Record<string, string>>): Promise<OriginResponse> {
+    const job = this.#job
+    const response = await requestFollowingRedirects(this.#rules, {
+      ...job,
+      // An encoded archive cannot be resumed.
+      headers: { ...job.headers, 'accept-encoding': 'identity', ...headers },
+      signal: job.body.signal,
+      maxRedirects,
+    })
+    await assertNoOutageOrRateLimit(response, job.body)
+    return response
+  }
+}
+
+function readEntity(response: OriginResponse): Entity {
+  const etag = findResponseHeader(response, 'etag')
+  const validator = etag?.startsWith('"') ? etag : findResponseHeader(response, 'last-modified')
+  const encoded = parseContentEncodings(response).length > 0
+  const size = encoded ? undefined : findContentLength(response)
+  return { validator, etag, size, resumable: !encoded && (validator !== undefined || size !== undefined) }
+}
+
+/** Whether a response to a range request is the rest of the same archive. */
+function isContinuation(response: OriginResponse, entity: Entity, start: number): boolean {
+  if (response.status !== 206 || parseContentEncodings(response).length > 0) return false
+  const [, first, last, total] =
+    /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findResponseHeader(response, 'content-range') ?? '') ?? []
+  const etag = findResponseHeader(response, 'etag')
+  if (Number(first) !== start || (etag !== undefined && entity.etag !== undefined && etag !== entity.etag)) return false
+  if (total !== '*' && Number(last) + 1 !== Number(total)) return false
+  return entity.size === undefined || Number(total) === entity.size
+}

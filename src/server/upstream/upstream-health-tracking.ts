@@ -1,0 +1,80 @@
+import type { UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
+import type { ModuleUpstream } from './module-upstream.ts'
+import type { OriginHealthRecorder } from './origin-health-tracker.ts'
+import type { ArchiveChunk, ArchiveStream, ProviderUpstream } from './provider-upstream.ts'
+
+/** Wraps an upstream, so that it reports the result of each request to `health`. */
+export function trackProviderUpstreamHealth(
+  upstream: ProviderUpstream,
+  health: OriginHealthRecorder,
+): ProviderUpstream {
+  return {
+    versions: (address, request) => recordOutcome(health, upstream.versions(address, request)),
+    details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
+    async release(query, request) {
+      try {
+        const metadata = await upstream.release(query, request)
+        reportRelease(health, metadata)
+        return metadata
+      } catch (error) {
+        health.failed(error)
+        throw error
+      }
+    },
+    async openArchive(published, request) {
+      return new HealthTrackedArchive(await recordOutcome(health, upstream.openArchive(published, request)), health)
+    },
+  }
+}
+
+/** Like `trackProviderUpstreamHealth`, for modules. */
+export function trackModuleUpstreamHealth(upstream: ModuleUpstream, health: OriginHealthRecorder): ModuleUpstream {
+  return {
+    versions: (address, request) => recordOutcome(health, upstream.versions(address, request)),
+    details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
+    locate: (address, spelling, request) => recordOutcome(health, upstream.locate(address, spelling, request)),
+    open: (location, request) => recordOutcome(health, upstream.open(location, request)),
+    currentCommit: (location, request) => recordOutcome(health, upstream.currentCommit(location, request)),
+  }
+}
+
+async function recordOutcome<T>(health: OriginHealthRecorder, work: Promise<T>): Promise<T> {
+  try {
+    const result = await work
+    health.responded()
+    return result
+  } catch (error) {
+    health.failed(error)
+    throw error
+  }
+}
+
+/** Release metadata includes the failures of single platforms. */
+function reportRelease(health: OriginHealthRecorder, { platforms }: UnverifiedRelease): void {
+  const failure = platforms.find((platform) => platform.kind === 'failed')
+  if (failure === undefined || platforms.some(({ kind }) => kind === 'published')) health.responded()
+  else health.failed(failure.error)
+}
+
+class HealthTrackedArchive implements ArchiveStream {
+  readonly #stream: ArchiveStream
+  readonly #health: OriginHealthRecorder
+
+  constructor(stream: ArchiveStream, health: OriginHealthRecorder) {
+    this.#stream = stream
+    this.#health = health
+  }
+
+  get size(): number | undefined {
+    return this.#stream.size
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
+    try {
+      for await (const chunk of this.#stream) yield chunk
+    } catch (error) {
+      this.#health.failed(error)
+      throw error
+    }
+  }
+}

@@ -1,0 +1,325 @@
+import { posix } from 'node:path'
+import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../protocol/default-registry.ts'
+import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
+import { type ModuleConfiguration, ModuleFileMerger } from './configuration.ts'
+import { MODULE_BLOCK_SCHEMA, type ModuleCallBlock, readFileDeclarations } from './configuration-file.ts'
+import { type EvaluationScope, evaluateExpression } from './evaluation.ts'
+import {
+  getTerraformFileKind,
+  isOverrideFile,
+  isTofuFile,
+  selectFilesForClient,
+  tofuToTfFileName,
+} from './file-names.ts'
+import { getBlocksOfType, type HclBody } from './hcl-body.ts'
+import type { HclJsonBlockSchema } from './json-syntax.ts'
+import { LOCK_FILE_NAME, type LockedProvider, readLockedProviders } from './lock-file.ts'
+import { createModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
+import {
+  countCallWithinLimit,
+  evaluateOrReport,
+  evaluateStringArgument,
+  forkRequirementScan,
+  locateRequirement,
+  parseOrReport,
+  type RequirementLocation,
+  type RequirementScan,
+} from './requirement-scan.ts'
+import { joinSourcePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
+import { findVarInCliArgs, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
+import { AutoLoadedTfvars } from './variable-files.ts'
+
+/** How a module is called. */
+export interface ModuleCaller {
+  readonly inputs: TypedVariableLookup
+  /** The directory that the client runs in, if it is in the same tree. */
+  readonly root?: string
+  /** The directories of the same tree that led here. */
+  readonly chain?: readonly string[]
+}
+
+/** Reads the directory that a call leads to. */
+export type CalledModuleScanner = (
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  caller: Omit<ModuleCaller, 'inputs'>,
+) => Promise<unknown>
+
+/** A call with its evaluated source, and the directory that a local source is relative to. */
+export interface EvaluatedModuleCall {
+  readonly from: SourceDirectory
+  readonly source: string
+  readonly version?: string | undefined
+  readonly origin: RequirementLocation
+}
+
+/** Clients fail on a cycle too, unless the arguments of the calls end it. */
+export const CIRCULAR_CALL_PROBLEM = {
+  kind: 'unknown',
+  reason: 'the call leads back to one of its callers, so it is not followed',
+} as const
+
+const NO_CALLER: ModuleCaller = { inputs: () => undefined }
+const TEST_DIRECTORY = 'tests'
+const VARIABLES = { variables: { labels: 0 } }
+const TEST_SCHEMA: HclJsonBlockSchema = {
+  ...VARIABLES,
+  run: { labels: 1, blocks: { module: { labels: 0 }, ...VARIABLES } },
+  provider: { labels: 1 },
+}
+
+/**
+ * Reads a root module as `init` does: with its variable files, lock file and tests. `given` has the values that reach
+ * the client as `TF_VAR_…`, and `forced` overrides all other values.
+ */
+export async function scanRootModule(
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  given?: InputVariableLookup,
+  forced?: TypedVariableLookup,
+): Promise<void> {
+  const { tree, path } = directory
+  const names = (await tree.files.list(path)) ?? []
+  if (names.includes(LOCK_FILE_NAME)) scanLockFile(directory, scan)
+  const variables = AutoLoadedTfvars.of(directory, names)
+  const { environment } = tree.files
+  const inputs: TypedVariableLookup = (name, type) => {
+    const overriding = forced?.(name, type)
+    if (overriding !== undefined) return overriding
+    const argument = findVarInCliArgs(name, environment)
+    const inFile = argument === undefined ? variables.get(name) : undefined
+    if (inFile !== undefined) return inFile
+    const value = argument ?? environment?.get(`TF_VAR_${name}`) ?? given?.(name)
+    return value === undefined ? undefined : type.read(value)
+  }
+  const tests = await readTests(directory, scan)
+  const merge = await mergeFiles(directory, names, scan)
+  // Only OpenTofu installs the providers that test files configure.
+  for (const { file, body } of scan.client === 'tofu' ? tests : []) {
+    for (const { labels, line } of getBlocksOfType(body, 'provider'))
+      merge.addTestProvider({ provider: labels[0] ?? '', file, line })
+  }
+  const configuration = merge.merged()
+  if (configuration.hasBackend || tests.length > 0) scan.needs.roots.add(path)
+  const scope = await scanConfiguration(configuration, directory, scan, { inputs })
+  // A directory that only tests call stays a root: it is often an example.
+  const testing = { ...scan, optional: true, needs: { ...scan.needs, called: new Set<string>() } }
+  for (const { file, body } of tests) {
+    const fileScan = childScan(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
+    for (const run of getBlocksOfType(body, 'run')) {
+      const values = [...getBlocksOfType(body, 'variables'), ...getBlocksOfType(run.body, 'variables')]
+      for (const { body: call, line } of getBlocksOfType(run.body, 'module')) {
+        const attributes = new Map([...values.flatMap((each) => [...each.body.attributes]), ...call.attributes])
+        await scanModuleCall(
+          { name: run.labels[0] ?? '', attributes, file, line },
+          { directory, scope, root: path },
+          fileScan,
+        )
+      }
+    }
+  }
+}
+
+/** Reads a module and the local modules that it calls. */
+export async function scanModuleRequirements(
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  caller: ModuleCaller = NO_CALLER,
+): Promise<void> {
+  const { tree, path } = directory
+  const configuration = await tree.memoize(`module ${scan.client} ${path}`, async () => {
+    // Other scans share the result, so canceling this scan must not abort it.
+    const shared = { ...scan, signal: undefined }
+    return (await mergeFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
+  })
+  await scanConfiguration(configuration, directory, scan, caller)
+}
+
+/** Adds the providers of the lock file in a directory. */
+export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: RequirementScan): void {
+  const file = { tree, path: joinSourcePath(directory, LOCK_FILE_NAME) }
+  const providers = parseOrReport(file, scan, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
+  addLockedProviders(
+    providers.map((locked) => ({ ...locked, ...locateRequirement(file, locked.line, scan) })),
+    tree,
+    scan,
+  )
+}
+
+/** Adds the providers of a lock file. Their registry tells which client wrote it. */
+export function addLockedProviders(
+  providers: readonly (LockedProvider & RequirementLocation)[],
+  tree: SourceTree,
+  scan: RequirementScan,
+): void {
+  // With `-upgrade`, the locked versions are still fetched, but do not decide what the configuration gets.
+  const { needs } = listInitArgsFromEnv(tree.files.environment).some(isUpgradeFlag) ? forkRequirementScan(scan) : scan
+  needs.locked.push(...providers)
+  const [client] = providers.flatMap(({ address }) => findClientByDefaultRegistry(address.hostname) ?? [])
+  if (client !== undefined) needs.clients.add(client)
+}
+
+/** Adds the providers and problems of a merged configuration. */
+export function addDeclaredProviders(
+  { providers, problems }: ModuleConfiguration,
+  tree: SourceTree,
+  scan: RequirementScan,
+): void {
+  const withLocation = <T extends { file: string; line: number }>(each: T) => ({
+    ...each,
+    ...locateRequirement({ tree, path: each.file }, each.line, scan),
+  })
+  scan.needs.providers.push(...providers.map(withLocation))
+  scan.needs.problems.push(...problems.map(withLocation))
+}
+
+/**
+ * Evaluates the source and version of a block that calls a module, and follows it. By default, the called directory is
+ * read as a module with the arguments of the block.
+ */
+export async function scanModuleCall(
+  { name, attributes, file, line }: ModuleCallBlock & { readonly file: string },
+  {
+    directory,
+    scope,
+    ...caller
+  }: { directory: SourceDirectory; scope: EvaluationScope } & Omit<ModuleCaller, 'inputs'>,
+  scan: RequirementScan,
+  follow?: CalledModuleScanner,
+): Promise<void> {
+  await yieldToEventLoop(scan)
+  const at = (argument: string) =>
+    locateRequirement({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
+  const text = (argument: string) =>
+    evaluateOrReport(
+      `the ${argument} of "${name}"`,
+      at(argument),
+      scan,
+      () => evaluateStringArgument(attributes.get(argument), scope) ?? '',
+    )
+  const invalid = (argument: string, reason: string) =>
+    void scan.needs.problems.push({ ...at(argument), kind: 'invalid', reason })
+  const [source, version] = [text('source'), text('version')]
+  if (source === undefined || version === undefined) return
+  if (source === '') return invalid('source', `Missing required argument: the module ${name} has no source`)
+  try {
+    if (version !== '') parseModuleVersionConstraint(version)
+  } catch (error) {
+    if (!isMirrorError(error)) throw error
+    return invalid('version', error.message)
+  }
+  const inputs: InputVariableLookup = (variable) => {
+    const item = attributes.get(variable)
+    return item && evaluateExpression(item.value, scope)
+  }
+  // Inside a package, a call with a computed source or version is best effort.
+  const isComputed = ['source', 'version'].some((each) => typeof (attributes.get(each)?.value ?? '') !== 'string')
+  const origin =
+    isComputed && directory.tree.files.exists === undefined ? { ...at('source'), optional: true } : at('source')
+  const asModule: CalledModuleScanner = (called, inner, how) =>
+    scanModuleRequirements(called, inner, { ...how, inputs })
+  await followModuleCall(
+    { from: directory, source, version: version || undefined, origin },
+    childScan(scan, name),
+    follow ?? asModule,
+    caller,
+  )
+}
+
+/** Follows a local source immediately, and records a remote source to be fetched later. */
+export async function followModuleCall(
+  { from, source, version, origin }: EvaluatedModuleCall,
+  scan: RequirementScan,
+  follow: CalledModuleScanner,
+  { root = from.path, chain = [] }: Omit<ModuleCaller, 'inputs'> = {},
+): Promise<void> {
+  const { needs } = scan
+  const { tree } = from
+  const addRemote = (remote: string) =>
+    void needs.calls.push({
+      ...origin,
+      ...(scan.key && { key: scan.key }),
+      source: remote,
+      version,
+      follow: async (to, inner) => void (await follow(to, inner, {})),
+    })
+  if (!countCallWithinLimit(scan, origin)) return
+  if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
+  const written = joinSourcePath(from.path, source.replaceAll('\\', '/'))
+  const path = tree.files.realPath?.(written) ?? written
+  const submodule = tree.files.submoduleSource?.(path)
+  if (submodule !== undefined) return addRemote(submodule)
+  if (chain.includes(path)) return void needs.problems.push({ ...origin, ...CIRCULAR_CALL_PROBLEM, optional: true })
+  if ((await tree.files.list(path)) === undefined) {
+    const reason = `the called directory ${source} does not exist, or has no configuration files`
+    return void needs.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
+  }
+  needs.called.add(path)
+  // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
+  const optional = getTerraformFileKind(posix.basename(origin.file)) === 'module' ? origin.optional : scan.optional
+  await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
+}
+
+function childScan(scan: RequirementScan, name: string): RequirementScan {
+  return scan.key === undefined ? scan : { ...scan, key: scan.key ? `${scan.key}.${name}` : name }
+}
+
+async function scanConfiguration(
+  configuration: ModuleConfiguration,
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  { inputs, root = directory.path, chain = [directory.path] }: ModuleCaller,
+): Promise<EvaluationScope> {
+  await yieldToEventLoop(scan)
+  await detectClientsFromFiles(directory, scan)
+  addDeclaredProviders(configuration, directory.tree, scan)
+  const scope = createModuleScope(configuration, { directory, root, inputs })
+  for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
+  return scope
+}
+
+async function detectClientsFromFiles({ tree, path }: SourceDirectory, { needs }: RequirementScan): Promise<void> {
+  const names = (await tree.files.list(path)) ?? []
+  for (const name of names.filter(isTofuFile)) {
+    needs.clients.add('tofu')
+    if (names.includes(tofuToTfFileName(name))) needs.clients.add('terraform')
+  }
+}
+
+async function mergeFiles(
+  { tree, path }: SourceDirectory,
+  names: readonly string[],
+  scan: RequirementScan,
+): Promise<ModuleFileMerger> {
+  const merge = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
+  const files = selectFilesForClient(names, 'module', scan.client)
+  for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
+    const file = joinSourcePath(path, name)
+    const parse = () =>
+      tree.memoize(`declarations ${file}`, () =>
+        tree.retain(readFileDeclarations(tree.parse(file, MODULE_BLOCK_SCHEMA))),
+      )
+    if (isOverrideFile(name)) merge.override(file, parse)
+    else merge.add(file, parse)
+    await yieldToEventLoop(scan)
+  }
+  return merge
+}
+
+async function readTests(
+  { tree, path }: SourceDirectory,
+  scan: RequirementScan,
+): Promise<{ file: string; body: HclBody }[]> {
+  const tests: { file: string; body: HclBody }[] = []
+  for (const directory of [path, joinSourcePath(path, TEST_DIRECTORY)]) {
+    for (const name of selectFilesForClient((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
+      const file = joinSourcePath(directory, name)
+      const body = parseOrReport({ tree, path: file }, { ...scan, optional: true }, () => tree.parse(file, TEST_SCHEMA))
+      if (body !== undefined) tests.push({ file, body })
+      await yieldToEventLoop(scan)
+    }
+  }
+  return tests
+}

@@ -1,0 +1,55 @@
+import { tryOrUndefined } from '../../base/errors.ts'
+import { getTerraformFileKind, type TerraformFileKind } from './file-names.ts'
+import { scanLockFile, scanRootModule } from './module-requirements.ts'
+import type { RequirementScan } from './requirement-scan.ts'
+import { joinSourcePath, type SourceDirectory } from './source-tree.ts'
+import { scanTerraformStack } from './stack-requirements.ts'
+import { scanTerragruntStack, scanTerragruntUnit } from './terragrunt/requirements.ts'
+
+/** The kinds of files that make their directory a configuration. */
+export const ROOT_FILE_KINDS: readonly TerraformFileKind[] = [
+  'module',
+  'lock',
+  'stack',
+  'terragruntUnit',
+  'terragruntStack',
+]
+
+/**
+ * Finds what `init` installs in a root module, a Terraform Stack, or a Terragrunt unit or stack. Anything that cannot
+ * be understood is recorded as a problem, and the scan continues.
+ * @throws the signal's abort reason
+ */
+export async function scanRootRequirements(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
+  const kinds = new Set((await directory.tree.files.list(directory.path))?.map(getTerraformFileKind))
+  if (kinds.has('stack')) {
+    scan.needs.clients.add('terraform')
+    await scanTerraformStack(directory, scan)
+  }
+  if (kinds.has('terragruntStack')) await scanTerragruntStack(directory, scan)
+  if (!kinds.has('terragruntUnit')) return await scanRootModule(directory, scan)
+  // The lock file identifies the client before the unit's module is fetched, and counts even if the fetch fails.
+  if (kinds.has('lock')) scanLockFile(directory, scan)
+  await scanTerragruntUnit(directory, scan)
+}
+
+const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 }, output: { labels: 1 } }
+
+/**
+ * The directories whose `terragrunt.hcl` the units below them include, and that have no resources, modules or
+ * outputs. Probably nobody runs `init` there, even if a lock file or a backend suggests it.
+ */
+export async function findIncludeOnlyDirectories(
+  tree: SourceDirectory['tree'],
+  roots: readonly RequirementScan[],
+): Promise<Set<string>> {
+  const parents = new Set(roots.flatMap(({ needs }) => [...needs.parents]))
+  for (const path of parents) {
+    for (const name of (await tree.files.list(path)) ?? []) {
+      if (getTerraformFileKind(name) !== 'module') continue
+      const body = tryOrUndefined(() => tree.parse(joinSourcePath(path, name), INFRASTRUCTURE))
+      if (body?.blocks.some(({ type }) => type in INFRASTRUCTURE) !== false) parents.delete(path)
+    }
+  }
+  return parents
+}

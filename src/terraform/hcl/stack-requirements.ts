@@ -1,0 +1,61 @@
+import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
+import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
+import { ModuleFileMerger } from './configuration.ts'
+import { MODULE_BLOCK_SCHEMA, readFileDeclarations } from './configuration-file.ts'
+import { evaluateExpression } from './evaluation.ts'
+import { selectFilesForClient } from './file-names.ts'
+import type { HclBlock } from './hcl-body.ts'
+import type { HclJsonBlockSchema } from './json-syntax.ts'
+import {
+  addDeclaredProviders,
+  type CalledModuleScanner,
+  type ModuleCaller,
+  scanModuleCall,
+  scanModuleRequirements,
+} from './module-requirements.ts'
+import { createModuleScope } from './module-scope.ts'
+import type { RequirementScan } from './requirement-scan.ts'
+import { joinSourcePath, type SourceDirectory } from './source-tree.ts'
+import { asHclObject } from './value.ts'
+
+const CALL_BLOCKS: HclJsonBlockSchema = { component: { labels: 1 }, stack: { labels: 1 }, removed: { labels: 0 } }
+/** Stacks declare these like modules do. Their `provider` blocks are different, and need a requirement anyway. */
+const DECLARATION_BLOCKS: ReadonlySet<string> = new Set(['required_providers', 'locals', 'variable'])
+const SCHEMA: HclJsonBlockSchema = { ...MODULE_BLOCK_SCHEMA, ...CALL_BLOCKS, provider: { labels: 2 } }
+
+/** Reads a Terraform Stack: its providers, its components and its embedded stacks. */
+export async function scanTerraformStack(
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  caller: Omit<ModuleCaller, 'inputs'> = {},
+): Promise<void> {
+  const { tree, path } = directory
+  const merge = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
+  const calls: (HclBlock & { readonly file: string })[] = []
+  for (const name of selectFilesForClient((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
+    const file = joinSourcePath(path, name)
+    merge.add(file, () => {
+      const { attributes, blocks } = tree.parse(file, SCHEMA)
+      for (const block of blocks) if (Object.hasOwn(CALL_BLOCKS, block.type)) calls.push({ ...block, file })
+      return readFileDeclarations({ attributes, blocks: blocks.filter(({ type }) => DECLARATION_BLOCKS.has(type)) })
+    })
+    await yieldToEventLoop(scan)
+  }
+  const configuration = merge.merged()
+  addDeclaredProviders(configuration, tree, scan)
+  const scope = createModuleScope(configuration, { directory, root: path, inputs: () => undefined })
+  for (const { type, labels, body, file, line } of calls) {
+    const { attributes } = body
+    const given = attributes.get('inputs')
+    const inputs = (name: string) => given && asHclObject(evaluateExpression(given.value, scope)).get(name)?.()
+    const asComponent: CalledModuleScanner = (called, inner, how) =>
+      scanModuleRequirements(called, inner, { ...how, inputs })
+    const call = { name: labels[0] ?? type, attributes, file, line }
+    await scanModuleCall(
+      call,
+      { ...caller, directory, scope },
+      scan,
+      type === 'stack' ? scanTerraformStack : asComponent,
+    )
+  }
+}

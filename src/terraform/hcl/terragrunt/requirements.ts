@@ -1,0 +1,241 @@
+import { posix } from 'node:path'
+import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/default-registry.ts'
+import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
+import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
+import { getBlocksOfType } from '../hcl-body.ts'
+import {
+  type CalledModuleScanner,
+  type EvaluatedModuleCall,
+  followModuleCall,
+  scanRootModule,
+} from '../module-requirements.ts'
+import {
+  evaluateOrReport,
+  evaluateStringArgument,
+  forkRequirementScan,
+  locateRequirement,
+  parseOrReport,
+  type RequirementScan,
+} from '../requirement-scan.ts'
+import { getParentPath, joinSourcePath, type SourceDirectory } from '../source-tree.ts'
+import { asHclString, EvaluationError, type HclValue, lazyValue, NotConstant, tryEvaluate } from '../value.ts'
+import { reportPreInitHooks } from './arguments.ts'
+import { TerragruntFile } from './file.ts'
+import { TerragruntInitScanner } from './init.ts'
+import { evaluateLayerArgument, findTerragruntSetting, type TerragruntLayer } from './layers.ts'
+import { TerragruntVisibleFiles } from './visible-files.ts'
+
+const STACK_DIRECTORY = '.terragrunt-stack'
+const MAX_STACK_DEPTH = 10
+const SOURCE_VARIABLES = ['TG_SOURCE', 'TG_SOURCE_MAP', 'TERRAGRUNT_SOURCE', 'TERRAGRUNT_SOURCE_MAP']
+
+/** How a stack generates a unit or another stack. */
+interface StackGeneration {
+  readonly values: () => HclValue
+  /** Where its files were copied from. */
+  readonly source: SourceDirectory
+  readonly depth: number
+  /** Its `autoinclude` blocks, which override its own file. */
+  readonly overrides: readonly TerragruntLayer[]
+  /** It comes from a package, or from a stack that does. */
+  readonly isFetched: boolean
+}
+
+/** Reads a Terragrunt unit: the module that it names, with the files that Terragrunt adds to it. */
+export async function scanTerragruntUnit(
+  unit: SourceDirectory,
+  scan: RequirementScan,
+  generated?: StackGeneration,
+): Promise<void> {
+  const { tree } = unit
+  const visible = new TerragruntVisibleFiles(unit, {
+    isInStack: generated !== undefined,
+    isFetched: generated?.isFetched,
+  })
+  const own = await openFile(unit, 'terragruntUnit', visible, scan, generated)
+  if (own === undefined) return await scanRootModule(unit, scan)
+  const at = ({ path }: TerragruntLayer, line: number) => locateRequirement({ tree, path }, line, scan)
+  const included = own.includes.map((block) =>
+    evaluateOrReport('the include block', at(own, block.line), scan, () => {
+      const { path } = own.included(block)
+      if (getTerraformFileKind(posix.basename(path)) === 'terragruntUnit') {
+        const parent = getParentPath(path)
+        scan.needs.called.add(parent)
+        if (tree.absolute(unit.path).startsWith(posix.join(tree.absolute(parent), '/'))) scan.needs.parents.add(parent)
+      }
+      return own.layersOf(block)
+    }),
+  )
+  const layers = [...included.flatMap((each) => each ?? []), own, ...(generated?.overrides ?? [])]
+  const given = (name: string) => tree.files.environment?.get(name)
+  for (const name of SOURCE_VARIABLES.filter(given)) {
+    const reason = `${name} can replace the source of this unit, and is not applied`
+    scan.needs.problems.push({ ...at(own, 1), kind: 'unknown', reason })
+  }
+  const binary =
+    given('TG_TF_PATH') ||
+    given('TERRAGRUNT_TFPATH') ||
+    tryEvaluate(() => findTerragruntSetting(layers, 'terraform_binary'))
+  if (binary instanceof NotConstant) scan.needs.clients.add('terraform').add('tofu')
+  else if (typeof binary === 'string')
+    scan.needs.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
+  reportPreInitHooks(unit, layers, scan)
+  const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
+  const call = findSource(unit, layers, scan)
+  let isRead = false
+  const follow: CalledModuleScanner = (module, inner) => {
+    isRead = true
+    return init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
+  }
+  if (call === null) await follow(unit, scan, {})
+  else if (call !== undefined) await followSource(call, scan, follow, generated)
+  if (!isRead) await init.openOwnFiles(scan)
+  visible.close()
+}
+
+/** The call of the module of a unit. Null if the unit has no source, and undefined if that is unknown. */
+function findSource(
+  unit: SourceDirectory,
+  layers: readonly TerragruntLayer[],
+  scan: RequirementScan,
+): EvaluatedModuleCall | null | undefined {
+  const setting = (name: string) =>
+    layers
+      .flatMap((layer) =>
+        getBlocksOfType(layer.body, 'terraform').map(({ body }) => ({ layer, item: body.attributes.get(name) })),
+      )
+      .findLast(({ layer, item }) => tryEvaluate(() => evaluateStringArgument(item, layer.scope)) !== undefined)
+  const [source, version] = [setting('source'), setting('version')]
+  if (source === undefined) return null
+  const origin = locateRequirement({ ...unit, path: source.layer.path }, source.item?.line ?? 1, scan)
+  return evaluateOrReport(`the source of the unit ${unit.tree.describe(unit.path) || '.'}`, origin, scan, () => ({
+    from: unit,
+    origin,
+    source: evaluateStringArgument(source.item, source.layer.scope) ?? '.',
+    version: version && evaluateStringArgument(version.item, version.layer.scope),
+  }))
+}
+
+/** Reads a `terragrunt.stack.hcl`: each unit and stack, as if it were copied to where Terragrunt generates it. */
+export async function scanTerragruntStack(
+  stack: SourceDirectory,
+  scan: RequirementScan,
+  generated?: StackGeneration,
+): Promise<void> {
+  const { tree } = stack
+  const visible = new TerragruntVisibleFiles(stack, { isInStack: true, isFetched: generated?.isFetched })
+  const file = await openFile(stack, 'terragruntStack', visible, scan, generated)
+  if (file === undefined) return
+  const depth = (generated?.depth ?? 0) + 1
+  const included = file.includes.flatMap(
+    (block) =>
+      evaluateOrReport(
+        'the include block',
+        locateRequirement({ tree, path: file.path }, block.line, scan),
+        scan,
+        () => [{ ...file, path: file.included(block).path, body: file.included(block).body }],
+      ) ?? [],
+  )
+  const all = [...included, file, ...(generated?.overrides ?? [])].flatMap((layer) =>
+    layer.body.blocks.map((block) => [`${block.type} ${block.labels[0]}`, { layer, ...block }] as const),
+  )
+  for (const { layer, type, labels, body, line } of new Map(all).values()) {
+    if (type !== 'unit' && type !== 'stack') continue
+    await yieldToEventLoop(scan)
+    const origin = locateRequirement({ tree, path: layer.path }, body.attributes.get('source')?.line ?? line, scan)
+    const found = evaluateOrReport(`the ${type} "${labels[0]}"`, origin, scan, () => {
+      if (depth > MAX_STACK_DEPTH) throw new NotConstant(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
+      const below = evaluateLayerArgument(layer, 'no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
+      const path = joinSourcePath(
+        joinSourcePath(stack.path, below),
+        asHclString(evaluateLayerArgument(layer, 'path', body)),
+      )
+      return { source: asHclString(evaluateLayerArgument(layer, 'source', body)), path }
+    })
+    if (found === undefined) continue
+    const values = lazyValue(() => evaluateLayerArgument(layer, 'values', body) ?? new Map())
+    const overrides = getBlocksOfType(body, 'autoinclude').map((block) => ({
+      path: layer.path,
+      scope: layer.scope,
+      body: block.body,
+    }))
+    const follow: CalledModuleScanner = async (source, inner) => {
+      const generation = { values, source, depth, overrides, isFetched: visible.isClosed }
+      // Files of a package are readable once their directory is listed.
+      await source.tree.files.list(source.path)
+      const copy = { tree: tree.mount(found.path, source), path: found.path }
+      await (type === 'unit'
+        ? scanTerragruntUnit(copy, forkRequirementScan(inner), generation)
+        : scanTerragruntStack(copy, inner, generation))
+    }
+    await followSource({ from: stack, source: found.source, origin }, scan, follow, generated)
+  }
+  visible.close()
+}
+
+async function openFile(
+  directory: SourceDirectory,
+  kind: TerraformFileKind,
+  visible: TerragruntVisibleFiles,
+  scan: RequirementScan,
+  generated?: StackGeneration,
+) {
+  const { tree, path } = directory
+  const names = (await tree.files.list(path)) ?? []
+  const find = (wanted: TerraformFileKind) =>
+    names
+      .filter((name) => getTerraformFileKind(name) === wanted)
+      .map((name) => ({ tree, path: joinSourcePath(path, name) }))[0]
+  const [file, valuesFile] = [find(kind), find('terragruntValues')]
+  const written = valuesFile && parseOrReport(valuesFile, scan, () => tree.parse(valuesFile.path, {}))
+  const values = () => {
+    if (written === undefined) throw new EvaluationError('it needs the values of a stack')
+    return createLazyHclObject(written.attributes, () => EMPTY_EVALUATION_SCOPE)
+  }
+  const context = { directory, visible: visible.tree, original: path, values: generated?.values ?? values }
+  return file && parseOrReport(file, scan, () => new TerragruntFile(file.path, context))
+}
+
+/** Translates a source of Terragrunt into that of a module block, and follows it. */
+async function followSource(
+  call: EvaluatedModuleCall,
+  scan: RequirementScan,
+  follow: CalledModuleScanner,
+  generated?: StackGeneration,
+): Promise<void> {
+  const [, host, address, query] = /^tfr:\/\/([^/]*)\/([^?]*)\??(.*)$/s.exec(call.source) ?? []
+  if (address !== undefined) {
+    const version = new URLSearchParams(query).get('version') ?? call.version
+    const at = (registry: string) => ({ ...call, source: `${registry}/${address.replace(/\/+\.?$/, '')}`, version })
+    // A user name in the host may be a token, and such a source is rejected anyway.
+    if (host && !host.includes('@')) {
+      const reason = `tfr://${host}/ bypasses the mirror: Terragrunt contacts that host directly`
+      const remedy = `Write tfr:/// without the host, and set TG_TF_DEFAULT_REGISTRY_HOST to a mirror whose defaultOrigin is ${host}.`
+      scan.needs.problems.push({ ...call.origin, kind: 'unknown', reason, remedy, directHost: host })
+    }
+    const { defaultOrigin, client } = scan
+    await followModuleCall(at(host || defaultOrigin), scan, follow)
+    if (host || (findClientByDefaultRegistry(defaultOrigin) ?? client) === client) return
+    // Under `exec`, Terragrunt uses the registry of its client instead.
+    const origin = { ...call.origin, optional: true, isUnused: true }
+    return await followModuleCall({ ...at(DEFAULT_REGISTRIES[client]), origin }, forkRequirementScan(scan), follow)
+  }
+  const written = call.source.replace(/^(?:file::?(?:\/\/)?)/, '')
+  const isRemote = /^(?:\w+::|\w+:\/\/|[^/]+@|[^./]+\.[^/]+\/)/.test(written)
+  // In a module block, `gitlab.com/a/b/c` would be the address of a registry.
+  const source = call.source.replace(/^gitlab\.com\/[^/]+\/[^/]+\/[^/]/, 'git::$&')
+  if (isRemote) return await followModuleCall({ ...call, source, version: undefined }, scan, follow)
+  const local = written.replace(/\?.*$/s, '')
+  const exists = async ({ tree, path }: SourceDirectory) =>
+    (await tree.files.list(tree.resolve(path, local))) !== undefined
+  // With `update_source_with_cas`, a relative source is relative to where the file was copied from.
+  const from =
+    generated && !(await exists(call.from)) && (await exists(generated.source)) ? generated.source : call.from
+  const relative = posix.isAbsolute(local) ? posix.relative(from.tree.absolute(from.path), local) : local
+  await followModuleCall(
+    { from, source: /^\.\.?\//.test(relative) ? relative : `./${relative}`, origin: call.origin },
+    scan,
+    follow,
+  )
+}

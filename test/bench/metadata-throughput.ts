@@ -1,0 +1,180 @@
+import { createHash, randomBytes } from 'node:crypto'
+import type { BenchEnvironment, NginxBaseline } from './bench-environment.ts'
+import type { BenchMirror } from './bench-mirror.ts'
+import { runWrkLoadTest } from './load.ts'
+import { type MonitoredProcess, SERVER_CPU } from './monitored-process.ts'
+import { BenchmarkRounds } from './rounds.ts'
+import {
+  type BenchReportRow,
+  type BenchReportSection,
+  formatMeasurement,
+  formatRatio,
+  rowWithMaxRatio,
+  rowWithMinRatio,
+  rowWithoutTarget,
+} from './row.ts'
+
+const SECONDS = 2
+export const METADATA_BENCH_PLATFORMS = [
+  ...['darwin_amd64', 'darwin_arm64', 'freebsd_386', 'freebsd_amd64', 'freebsd_arm', 'freebsd_arm64', 'linux_386'],
+  ...['linux_amd64', 'linux_arm', 'linux_arm64', 'openbsd_amd64', 'windows_386', 'windows_amd64'],
+]
+const OLD_VERSIONS = Array.from({ length: 399 }, (_, each) => `0.${Math.floor(each / 20)}.${each % 20}`)
+const VERSION = 'bench/documents/1.0.0.json'
+const INDEX = 'bench/documents/index.json'
+
+const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${METADATA_BENCH_PLATFORMS.length} platforms and 400
+versions. nginx serves the same bytes as the mirror, either from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
+In the "logged" rows, both servers write a line to a file for each request.`
+
+const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadata. Requests with credentials always go through Node's HTTP server. The
+requests without a token carry a cookie, so that they take the same path.`
+
+/** The URL to request, and the process that serves it. */
+interface Candidate {
+  readonly url: string
+  readonly service: MonitoredProcess
+  readonly headers?: Record<string, string>
+}
+
+/** Metadata requests per second, compared with nginx. */
+export async function measureMetadataThroughput(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishDocuments(stage)
+  await using peer = await stage.startPeer(SERVER_CPU)
+  const rows = [
+    ...(await measurePlain(stage, peer)),
+    ...(await measureTls(stage, peer)),
+    ...(await measureLogged(stage, peer)),
+  ]
+  return { title: 'Metadata', method: METHOD, rows }
+}
+
+/** What a token adds to the cost of a metadata request. */
+export async function measureTokenAuthOverhead(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishDocuments(stage)
+  const token = `tmr_${randomBytes(32).toString('base64url')}`
+  const auth = { tokens: { bench: { sha256: createHash('sha256').update(token).digest('hex') } } }
+  await using open = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
+  await using authenticated = await stage.startMirror({ tls: true, cpu: SERVER_CPU, config: { auth } })
+  const { rate, cpu } = await compareThroughput(stage.rounds, {
+    token: {
+      url: authenticated.at(VERSION),
+      service: authenticated.service,
+      headers: { Authorization: `Bearer ${token}` },
+    },
+    none: { url: open.at(VERSION), service: open.service, headers: { Cookie: 'a=b' } },
+  })
+  const rows = [
+    rowWithMaxRatio('CPU time, compared with a mirror without `auth`', 1.2, cpu.ratio('token', 'none')),
+    rowWithoutTarget('with a token', formatMeasurement(rate.spread('token'), 'requests/s')),
+  ]
+  return { title: 'Metadata with a token', method: TOKEN_METHOD, rows }
+}
+
+async function publishDocuments(stage: BenchEnvironment): Promise<void> {
+  await stage.publishOnce(
+    { provider: 'bench/documents', version: '1.0.0', platforms: METADATA_BENCH_PLATFORMS },
+    OLD_VERSIONS,
+  )
+}
+
+async function measurePlain(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU })
+  const rows: BenchReportRow[] = []
+  for (const [what, path] of Object.entries({ '`VERSION.json`': VERSION, '`index.json`': INDEX })) {
+    const bytes = await copyDocument(stage, mirror, path)
+    const { rate, cpu } = await compareThroughput(stage.rounds, {
+      mirror: { url: mirror.at(path), service: mirror.service },
+      compressed: { url: mirror.at(path), service: mirror.service, headers: { 'Accept-Encoding': 'gzip' } },
+      static: atPeer(peer, peer.ports.files, mirror.at(path)),
+      cache: atPeer(peer, peer.ports.cached, mirror.at(path)),
+    })
+    rows.push(
+      rowWithMinRatio(`${what} (${bytes} bytes), compared with nginx static`, 0.6, rate.ratio('mirror', 'static')),
+      rowWithMinRatio(`${what}, compared with nginx \`proxy_cache\``, 1, rate.ratio('mirror', 'cache')),
+      rowWithoutTarget(`${what}, mirror`, formatMeasurement(rate.spread('mirror'), 'requests/s')),
+      rowWithoutTarget(`${what}, mirror, with gzip`, formatMeasurement(rate.spread('compressed'), 'requests/s')),
+      rowWithoutTarget(`${what}, CPU time per request`, formatMeasurement(cpu.spread('mirror'), 'µs')),
+      rowWithoutTarget(`${what}, CPU time compared with nginx static`, formatRatio(cpu.ratio('mirror', 'static'))),
+      rowWithoutTarget(
+        `${what}, CPU time compared with nginx \`proxy_cache\``,
+        formatRatio(cpu.ratio('mirror', 'cache')),
+      ),
+    )
+  }
+  return rows
+}
+
+async function measureTls(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
+  const url = mirror.at(VERSION)
+  const { rate } = await compareThroughput(stage.rounds, {
+    mirror: { url, service: mirror.service },
+    static: atPeer(peer, peer.ports.filesTls, url),
+  })
+  return [
+    rowWithoutTarget(
+      '`VERSION.json` over TLS, compared with nginx static',
+      formatRatio(rate.ratio('mirror', 'static')),
+    ),
+  ]
+}
+
+async function measureLogged(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU, accessLog: true })
+  const url = mirror.at(VERSION)
+  const { rate, cpu } = await compareThroughput(stage.rounds, {
+    mirror: { url, service: mirror.service },
+    static: atPeer(peer, peer.ports.filesLogged, url),
+  })
+  return [
+    rowWithMinRatio('`VERSION.json` logged, compared with nginx static, logged', 0.7, rate.ratio('mirror', 'static')),
+    rowWithoutTarget(
+      '`VERSION.json` logged, CPU time compared with nginx static',
+      formatRatio(cpu.ratio('mirror', 'static')),
+    ),
+  ]
+}
+
+function atPeer({ service }: NginxBaseline, port: number, mirrorUrl: string): Candidate {
+  const url = new URL(mirrorUrl)
+  url.port = String(port)
+  return { url: url.href, service }
+}
+
+/** Requests per second of each candidate, and its CPU time for a request in µs, interleaved. */
+async function compareThroughput<Name extends string>(
+  count: number,
+  candidates: Readonly<Record<Name, Candidate>>,
+): Promise<{ rate: BenchmarkRounds<Name>; cpu: BenchmarkRounds<Name> }> {
+  const cpu = new BenchmarkRounds<Name>()
+  const load = async (name: Name, seconds: number): Promise<{ rate: number; cpuUs: number }> => {
+    const { url, service, headers } = candidates[name]
+    const before = service.cpuSeconds()
+    const { requests, requestsPerSecond } = await runWrkLoadTest(url, { seconds, ...(headers ? { headers } : {}) })
+    return { rate: requestsPerSecond, cpuUs: (1e6 * (service.cpuSeconds() - before)) / requests }
+  }
+  const names = Object.keys(candidates) as Name[]
+  // Warm up, so that the code is compiled and the caches are full.
+  for (const name of names) await load(name, 1)
+  const entries = names.map((name): [Name, () => Promise<number>] => [
+    name,
+    async () => {
+      const { rate, cpuUs } = await load(name, SECONDS)
+      cpu.add(name, cpuUs)
+      return rate
+    },
+  ])
+  const rate = await BenchmarkRounds.run(count, Object.fromEntries(entries) as Record<Name, () => Promise<number>>)
+  return { rate, cpu }
+}
+
+/** Copies the mirror's response to the peer, and returns its size in bytes. */
+async function copyDocument(stage: BenchEnvironment, mirror: BenchMirror, path: string): Promise<number> {
+  const url = mirror.at(path)
+  const response = await fetch(url)
+  if (response.status !== 200) throw new Error(`${url}: ${response.status} ${await response.text()}`)
+  const bytes = new Uint8Array(await response.arrayBuffer())
+  await stage.copyToPeer(new URL(url).pathname, bytes)
+  return bytes.length
+}

@@ -1,0 +1,177 @@
+import { type BenchEnvironment, type NginxBaseline, SLOW_ORIGIN_RATE } from './bench-environment.ts'
+import { type BenchMirror, waitForH1Hash } from './bench-mirror.ts'
+import { BENCH_ARCHIVE_BYTES, BENCH_ARCHIVE_PATH, publishBenchArchive } from './cached-archives.ts'
+import { downloadWithCurl } from './load.ts'
+import { measureP99LatencyDuring, PROBE_REQUESTS_PER_SECOND } from './metadata-latency.ts'
+import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
+import {
+  type BenchReportRow,
+  type BenchReportSection,
+  formatMeasurement,
+  formatRatio,
+  rowWithMaxRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
+import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
+
+const SLOW_ROUNDS = 3
+const CONCURRENT_CLIENTS = 100
+const CONCURRENT_ROUNDS = 3
+const FILE = `releases/${BENCH_REGISTRY_HOST}/bench/archive/1.0.0/linux_amd64/terraform-provider-archive_1.0.0_linux_amd64.zip`
+
+const WARM_UP = { provider: 'bench/warmup', version: '1.0.0' }
+
+const METHOD = `Time until the client has the last byte of an uncached archive of ${BENCH_ARCHIVE_BYTES / 1e6} MB. No process is pinned to a core.
+
+- The origin is nginx, at full speed or with \`limit_rate ${SLOW_ORIGIN_RATE}\`.
+- "Verified" is the default: clients get the first byte after the whole archive is verified. "Progressive" is \`archives.delivery: progressive\`.
+- The peer is nginx with \`proxy_cache\` and \`proxy_cache_lock\`. It stores the archive without hashing it or syncing it to disk.
+- Metadata latency is measured at ${PROBE_REQUESTS_PER_SECOND} requests per second during a progressive download.
+- The ${CONCURRENT_CLIENTS} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
+
+/** How long a client waits for an uncached archive. */
+export async function measureUncachedDownloads(stage: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(stage)
+  await stage.publishOnce({ ...WARM_UP, platforms: ['linux_amd64'], archiveBytes: BENCH_ARCHIVE_BYTES })
+  await using peer = await stage.startPeer()
+  await stage.archiveFetches()
+  const rows = [
+    ...(await measureFast(stage, peer)),
+    ...(await measureSlow(stage)),
+    ...(await measureMetadataLatency(stage)),
+    ...(await measureConcurrentClients(stage, peer)),
+  ]
+  return { title: 'Uncached archives', method: METHOD, rows }
+}
+
+async function measureFast(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  const seconds = await BenchmarkRounds.run(stage.rounds, {
+    verified: () => fetchByMirror(stage, {}),
+    nginx: () => fetchByNginx(stage, `https://localhost:${peer.ports.cachedOrigin}/`),
+  })
+  return [
+    rowWithoutTarget(
+      'fast origin, verified, compared with a cache miss in nginx',
+      formatRatio(seconds.ratio('verified', 'nginx')),
+    ),
+  ]
+}
+
+async function measureSlow(stage: BenchEnvironment): Promise<BenchReportRow[]> {
+  const seconds = await BenchmarkRounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
+    mirror: () => fetchByMirror(stage, { slow: true, delivery: 'progressive' }),
+    verified: () => fetchByMirror(stage, { slow: true }),
+    direct: () => fetchDirectly(stage, stage.origin.slow),
+  })
+  return [
+    rowWithMaxRatio(
+      'origin at 50 MB/s, progressive, compared with a direct download',
+      1.05,
+      seconds.ratio('mirror', 'direct'),
+    ),
+    rowWithoutTarget(
+      'origin at 50 MB/s, verified, compared with a direct download',
+      formatRatio(seconds.ratio('verified', 'direct')),
+    ),
+  ]
+}
+
+async function measureMetadataLatency(stage: BenchEnvironment): Promise<BenchReportRow[]> {
+  const latency = async (slow: boolean): Promise<number> => {
+    await using mirror = await stage.startMirror({ tls: true, delivery: 'progressive', slow })
+    await warmUp(stage, mirror)
+    await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
+    const document = mirror.at(`${WARM_UP.provider}/${WARM_UP.version}.json`)
+    return await measureP99LatencyDuring(stage, document, () => downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage))
+  }
+  const ms = await BenchmarkRounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
+    fast: () => latency(false),
+    slow: () => latency(true),
+  })
+  await stage.archiveFetches()
+  return [
+    rowWithUpperLimit('metadata latency, p99, fast origin', 10, 'ms', ms.spread('fast')),
+    rowWithUpperLimit('metadata latency, p99, origin at 50 MB/s', 10, 'ms', ms.spread('slow')),
+  ]
+}
+
+async function measureConcurrentClients(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  const memory: number[] = []
+  const alone: number[] = []
+  const crowd = await BenchmarkRounds.run(Math.min(stage.rounds, CONCURRENT_ROUNDS), {
+    mirror: async () => {
+      alone.push(await fetchByMirror(stage, { tls: false }))
+      return fetchByMirror(stage, { tls: false, clients: CONCURRENT_CLIENTS, onPeak: (MB) => memory.push(MB) })
+    },
+    nginx: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedOriginPlain}/`, CONCURRENT_CLIENTS),
+  })
+  return [
+    rowWithMaxRatio(`${CONCURRENT_CLIENTS} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
+    rowWithoutTarget(`${CONCURRENT_CLIENTS} clients, mirror`, formatMeasurement(crowd.spread('mirror'), 's')),
+    rowWithoutTarget(`${CONCURRENT_CLIENTS} clients, nginx`, formatMeasurement(crowd.spread('nginx'), 's')),
+    rowWithoutTarget(`1 client over plain HTTP, mirror`, formatMeasurement(computeMedianAndRange(alone), 's')),
+    rowWithoutTarget(
+      `${CONCURRENT_CLIENTS} clients, compared with 1 client`,
+      formatRatio(ratioOf(crowd.spread('mirror'), alone)),
+    ),
+    rowWithoutTarget(
+      `${CONCURRENT_CLIENTS} clients, peak memory`,
+      formatMeasurement(computeMedianAndRange(memory), 'MB'),
+    ),
+  ]
+}
+
+function ratioOf({ median }: { median: number }, alone: readonly number[]): ReturnType<typeof computeMedianAndRange> {
+  return computeMedianAndRange(alone.map((seconds) => median / seconds))
+}
+
+async function fetchByMirror(
+  stage: BenchEnvironment,
+  options: {
+    slow?: boolean
+    delivery?: 'progressive'
+    tls?: boolean
+    clients?: number
+    onPeak?: (MB: number) => void
+  },
+): Promise<number> {
+  const { slow = false, tls = true, clients = 1, delivery, onPeak } = options
+  await using mirror = await stage.startMirror({
+    tls,
+    slow,
+    ...(delivery === undefined ? {} : { delivery }),
+  })
+  if (!slow) await warmUp(stage, mirror)
+  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
+  const { seconds } = await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...stage, clients })
+  onPeak?.(mirror.service.peakMB())
+  const fetches = await stage.archiveFetches()
+  if (fetches !== 1) throw new Error(`the origin was asked for the archive ${fetches} times`)
+  return seconds
+}
+
+/** Brings the mirror to a steady state: its code is compiled, and nothing is being hashed. */
+async function warmUp(stage: BenchEnvironment, mirror: BenchMirror): Promise<void> {
+  const { provider, version } = WARM_UP
+  await downloadWithCurl(mirror.at(`${provider}/${version}.json`), stage)
+  await downloadWithCurl(mirror.at(`${provider}/${version}/linux_amd64/archive.zip`), stage)
+  await waitForH1Hash(mirror.at(`${provider}/${version}.json`), stage.caFile)
+  await stage.archiveFetches()
+}
+
+let misses = 0
+
+async function fetchByNginx(stage: BenchEnvironment, base: string, clients = 1): Promise<number> {
+  misses += 1
+  const { seconds } = await downloadWithCurl(`${base}${FILE}?miss=${misses}`, { ...stage, clients })
+  await stage.archiveFetches()
+  return seconds
+}
+
+async function fetchDirectly(stage: BenchEnvironment, port: number): Promise<number> {
+  const resolve = `${BENCH_REGISTRY_HOST}:${port}:127.0.0.1`
+  const { seconds } = await downloadWithCurl(`https://${BENCH_REGISTRY_HOST}:${port}/${FILE}`, { ...stage, resolve })
+  await stage.archiveFetches()
+  return seconds
+}

@@ -1,0 +1,87 @@
+import { expect, test } from 'vitest'
+import type { ExecSessionSettings } from '../../src/client/exec/session.ts'
+import { ExecTrafficRecorder } from '../../src/client/exec/traffic-recorder.ts'
+import { parseInitCommand } from '../../src/client/prepare/init-command.ts'
+import { readInitRequirements } from '../../src/client/prepare/init-requirements.ts'
+import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
+import type { TerraformOrTofu } from '../../src/terraform/protocol/client-configuration.ts'
+import { type FileContentsByPath, tempDirectoryWithFiles } from '../server/in-house/in-house-fixture.ts'
+
+const MAIN = { 'main.tf': 'terraform {\n  required_providers {\n    aws = { version = "~> 5.0" }\n  }\n}\n' }
+
+const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] } as unknown as ExecSessionSettings
+const session = { settings, loadResult: async () => undefined }
+
+async function listRequirements(
+  client: TerraformOrTofu,
+  files: FileContentsByPath,
+  ...flags: string[]
+): Promise<string[]> {
+  const init = parseInitCommand(client, [client, `-chdir=${await tempDirectoryWithFiles(files)}`, 'init', ...flags], {})
+  const requirements = init && (await readInitRequirements(init, { env: {}, session }, new AbortController().signal))
+  return requirements?.map(({ address, version }) => `${address} ${version}`) ?? []
+}
+
+test('an installed provider is not reported as a requirement, except with -upgrade', async () => {
+  const files = {
+    ...MAIN,
+    [`.terraform/providers/registry.terraform.io/hashicorp/aws/5.1.0/${CURRENT_PLATFORM}/program`]: '',
+  }
+  expect(await listRequirements('terraform', files)).toEqual([])
+  expect(await listRequirements('terraform', files, '-upgrade')).toEqual(['registry.terraform.io/hashicorp/aws ~> 5.0'])
+})
+
+test('OpenTofu requires the version that Terraform locked, but from its own registry', async () => {
+  const lock = 'provider "registry.terraform.io/hashicorp/aws" {\n  version = "5.1.0"\n}\n'
+  expect(await listRequirements('tofu', { ...MAIN, '.terraform.lock.hcl': lock })).toContain(
+    'registry.opentofu.org/hashicorp/aws 5.1.0',
+  )
+})
+
+test('the source of -from-module is reported as a requirement', async () => {
+  expect(await listRequirements('terraform', {}, '-from-module=git::https://example.com/acme/net.git?ref=v2')).toEqual([
+    'git::https://example.com/acme/net v2',
+  ])
+})
+
+const call = (name: string, source: string) => `module "${name}" { source = "${source}" }\n`
+
+test('without modules.json, a module that a test calls is found by its key', async () => {
+  const files = {
+    'tests/a.tftest.hcl': 'run "setup" {\n  module { source = "acme/outer/aws" }\n}\n',
+    '.terraform/modules/test.tests.a.setup/main.tf': call('inner', 'git::https://example.com/inner?ref=v2'),
+  }
+  expect(await listRequirements('terraform', files)).toContain('git::https://example.com/inner v2')
+})
+
+test.each([
+  ['only from the mirror is', '', 1],
+  ['from a filesystem mirror is not', 'provider_installation {\n  filesystem_mirror { path = "/p" }\n}\n', 0],
+])('a provider that comes %s reported along with a missing module', async (_, installation, count) => {
+  const service = `"providers.v1" = "${settings.url}v1/providers/registry.terraform.io/"`
+  const rc = `host "registry.terraform.io" {\n  services = { ${service} }\n}\n${installation}`
+  const directory = await tempDirectoryWithFiles({ ...MAIN, 'net.tf': call('net', 'acme/net/aws'), rc })
+  const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
+  const env = { TF_CLI_CONFIG_FILE: `${directory}/rc`, XDG_DATA_DIRS: directory }
+  const requirements = init && (await readInitRequirements(init, { env, session }, new AbortController().signal))
+  expect(requirements?.[0]?.next).toHaveLength(count)
+})
+
+test("the summary omits the 404 of the client's name suggestion lookup once the cause is explained", () => {
+  const traffic = new ExecTrafficRecorder('the mirror')
+  traffic.recordRejection('v1/providers/registry.terraform.io/-/awss/versions', {
+    message: 'a legacy address',
+    status: 404,
+  })
+  expect(traffic.summarize({ hasFailed: true })).toContain('legacy')
+  traffic.addExplanation('registry.terraform.io/hashicorp/awss', 'it does not exist')
+  expect(traffic.summarize({ hasFailed: true })).not.toContain('legacy')
+})
+
+test('the summary says so if a provider was prepared for one init but not for another', () => {
+  const item = 'registry.terraform.io/hashicorp/aws'
+  const traffic = new ExecTrafficRecorder('the mirror')
+  traffic.addReport({ skipped: [`${item}, because it is not locked`] })
+  traffic.addReport({ prepared: [{ item: `${item} 5.100.0 linux_amd64`, verifier: 'its lock file' }] })
+  expect(traffic.summarize({ hasFailed: false })).toContain(`Not prepared: ${item} in another init, because`)
+})

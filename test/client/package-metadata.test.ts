@@ -1,0 +1,47 @@
+import { expect, test } from 'vitest'
+import { MirrorConnection } from '../../src/client/mirror-connection.ts'
+import { createLockFileEntry } from '../../src/client/prepare/lock-entries.ts'
+import { fetchMirrorPackageMetadata, verifyPackageSignature } from '../../src/client/prepare/package-metadata.ts'
+import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
+import type { Version } from '../../src/terraform/protocol/versions/version.ts'
+import { startMirror } from '../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
+import { startOrigin } from '../fixtures/origin/origin.ts'
+
+const DIGEST = 'a'.repeat(64)
+const entry = createLockFileEntry(parseProviderAddressText('registry.opentofu.org/acme/tool'), '1.0.0' as Version)
+
+test.each([
+  { keys: [], variable: 'OTHER', isPrepared: true },
+  { keys: [], variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', isPrepared: false },
+  { keys: [{}], variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', isPrepared: true },
+  { keys: [{}], variable: 'OPENTOFU_ENFORCE_GPG_EXPIRATION', isPrepared: false },
+])("a provider is prepared only if OpenTofu's GPG settings allow it: $keys.length keys, $variable", async (given) => {
+  const metadata = {
+    shasum: DIGEST,
+    filename: 'zip',
+    download_url: 'zip',
+    shasums_url: 'sums',
+    signing_keys: { gpg_public_keys: given.keys },
+  }
+  const fetch = async (path: string) =>
+    Buffer.from(path.endsWith('sums') ? `${DIGEST}  zip\n` : JSON.stringify(metadata))
+  const env = { [given.variable]: 'true' }
+  const request = { client: 'tofu', env, platform: 'linux_amd64', signal: new AbortController().signal } as const
+  const results = [fetchMirrorPackageMetadata({ fetch } as MirrorConnection, entry, request)]
+  expect(await Promise.allSettled(results)).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
+})
+
+test('verification fails if a listed signing key is unreadable, even if another key signed', async () => {
+  await using origin = await startOrigin()
+  await origin.publish({ provider: 'acme/tool', version: '1.0.0' })
+  await using mirror = await startMirror({ origin })
+  using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
+  const signal = new AbortController().signal
+  const signed = { ...entry, address: parseProviderAddressText(`${REGISTRY_HOST}/acme/tool`) }
+  const request = { client: 'terraform', env: {}, platform: 'linux_amd64', signal } as const
+  const published = await fetchMirrorPackageMetadata(connection, signed, request)
+  await verifyPackageSignature(connection, published, signal)
+  const withJunk = { ...published, keys: ['junk', ...published.keys] }
+  await expect(verifyPackageSignature(connection, withJunk, signal)).rejects.toThrow('unreadable')
+})

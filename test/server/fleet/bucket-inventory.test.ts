@@ -1,0 +1,278 @@
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { blobObjectName } from '../../../src/server/store/bucket/bucket-blobs.ts'
+import { FleetKeyring } from '../../../src/server/store/bucket/fleet-keys.ts'
+import { runAdminCommand } from '../../fixtures/git-testbed.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles } from '../../fixtures/module-client.ts'
+import { useFleetS3Server } from './fleet.suite.ts'
+import {
+  cacheWidgetInBucket,
+  downloadWidgetProvider,
+  expectAdminSuccess,
+  generatePatchVersions,
+  listLocallyCachedItems,
+  publishWidgetProvider,
+  releaseObjectName,
+  waitForFinishedJob,
+} from './fleet-client.ts'
+import {
+  FLEET_SHARED_KEY,
+  LINUX_PLATFORM,
+  NET_MODULE,
+  publishNetModule,
+  TestFleet,
+  WIDGET_PROVIDER,
+} from './fleet-fixture.ts'
+import { createMemoryS3 } from './memory-s3.ts'
+import { startLoopbackHttpServer, TEST_BUCKET_NAME } from './s3-server.ts'
+
+const openFleet = useFleetS3Server('memory')
+const DAY = 24 * 3_600_000
+
+async function versionsInFleet(mirror: TestMirror): Promise<string[]> {
+  return (await expectAdminSuccess(mirror, 'GET /packages?scope=fleet')).items.map(
+    ({ version }: { version: string }) => version,
+  )
+}
+
+async function verify(mirror: TestMirror): Promise<void> {
+  const { id } = await expectAdminSuccess(mirror, 'POST /verify', { repair: true })
+  expect(await waitForFinishedJob(mirror, id)).toMatchObject({ state: 'done' })
+}
+
+/** A fleet whose S3 server has a clock that the test can advance. */
+async function openFleetWithClock() {
+  const [objects, opened] = [createMemoryS3(TEST_BUCKET_NAME), new AsyncDisposableStack()]
+  let aheadMs = 0
+  const s3 = opened.use(
+    await startLoopbackHttpServer((request, response) =>
+      objects(request, response.setHeader('date', new Date(Date.now() + aheadMs).toUTCString())),
+    ),
+  )
+  const fleet = opened.use(await TestFleet.open(s3))
+  async function advance(ms: number, replica: TestMirror): Promise<void> {
+    aheadMs += ms
+    // Any request to the bucket sets the clock of a replica.
+    await expectAdminSuccess(replica, 'GET /jobs')
+  }
+  return Object.assign(opened, { fleet, advance })
+}
+
+describe('a replica that has nothing cached', () => {
+  test('list, show and stats with --fleet report the items and usage of all replicas', async () => {
+    await using fleet = await openFleet()
+    const [first, second] = [await fleet.start(), await fleet.start()]
+    await cacheWidgetInBucket(fleet, first, '1.0.0')
+    await cacheWidgetInBucket(fleet, first, '2.0.0')
+    await downloadWidgetProvider(second, '2.0.0')
+    publishNetModule(fleet.origin, '1.0.0')
+    await fetchModuleFiles(second, NET_MODULE, '1.0.0')
+    const { cachedAt: _, lastUsedAt: __, hashes, ...row } = (await expectAdminSuccess(first, 'GET /packages')).items[1]
+    const [module] = (await expectAdminSuccess(second, 'GET /modules')).items
+    const isFirstWrite = new Set<string>()
+    second.link.fault = (request) =>
+      request.startsWith('PUT usage') && !isFirstWrite.has(request) && isFirstWrite.add(request)
+        ? 'unanswered'
+        : undefined
+    await Promise.all([first.restart(), second.restart()])
+
+    const empty = await fleet.start()
+    const { next } = await expectAdminSuccess(empty, 'GET /packages?scope=fleet&limit=1')
+    const page = await expectAdminSuccess(empty, `GET /packages?scope=fleet&cursor=${next}`)
+    expect(page).toEqual({
+      items: [expect.objectContaining({ ...row, hits: 2 })],
+      next: null,
+      indexedAt: expect.any(String),
+    })
+    expect((await expectAdminSuccess(empty, 'GET /modules?scope=fleet')).items).toEqual([
+      { ...module, calls: null, lastUsedAt: expect.any(String) },
+    ])
+    expect(await expectAdminSuccess(empty, 'GET /stats?scope=fleet')).toMatchObject({
+      packages: { count: 0 },
+      fleet: { packages: { count: 2 }, modules: { count: 1 }, top: [{ item: row.item, hits: 2 }, {}, {}] },
+    })
+    for (const args of [['list'], ['show', WIDGET_PROVIDER], ['stats']])
+      expect((await runAdminCommand(empty, ...args, '--fleet')).stdout).toMatch(/acme\/widget +2\.0\.0/)
+    expect(await listLocallyCachedItems(empty)).toEqual([])
+  })
+
+  test("an empty replica exports the fleet's items while the origin is down", async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    const digest = await cacheWidgetInBucket(fleet, holder, '1.0.0')
+    publishNetModule(fleet.origin, '1.0.0')
+    const files = await fetchModuleFiles(holder, NET_MODULE, '1.0.0')
+    fleet.origin.fault({}, { status: 503 })
+    const file = join(empty.directory, 'fleet.tar')
+    expect((await runAdminCommand(empty, 'export', file, '--replica')).stderr).toContain('nothing is cached')
+    expect((await runAdminCommand(empty, 'export', '-', '--since', '2999-01-01')).stderr).toContain(
+      'nothing that is cached',
+    )
+    expect((await runAdminCommand(empty, 'export', `${file}.one`, WIDGET_PROVIDER)).stdout).toContain('exported 1 item')
+    expect((await runAdminCommand(empty, 'export', file)).stdout).toContain('exported 2 items')
+    await using sealed = await startMirror({ origin: fleet.origin, config: { mode: 'sealed' } })
+    expect(await runAdminCommand(sealed, 'import', file)).toMatchObject({ code: 0 })
+    expect([
+      await downloadWidgetProvider(sealed, '1.0.0'),
+      await fetchModuleFiles(sealed, NET_MODULE, '1.0.0'),
+    ]).toEqual([digest, files])
+  })
+
+  test("the fleet listing reflects other replicas' additions and purges, and omits forged records", async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidgetInBucket(fleet, holder, '1.0.0')
+    expect(await versionsInFleet(empty)).toEqual(['1.0.0'])
+    await fleet.overwrite(
+      releaseObjectName('3.0.0'),
+      (await fleet.read(releaseObjectName('1.0.0'))).replaceAll('1.0.0', '3.0.0'),
+    )
+    await cacheWidgetInBucket(fleet, holder, '2.0.0')
+    await expectAdminSuccess(holder, `DELETE /packages/${REGISTRY_HOST}/${WIDGET_PROVIDER}/1.0.0`)
+    await expect.poll(() => versionsInFleet(empty)).toEqual(['2.0.0'])
+  })
+
+  test('a new replica loads the saved bucket index instead of every record, and lists from memory', async () => {
+    await using fleet = await openFleet()
+    const holder = await fleet.start()
+    await cacheWidgetInBucket(fleet, holder, '9.0.0')
+    const { signed } = JSON.parse((await fleet.read(releaseObjectName('9.0.0'))).replace(/,"storedAt":\d+/, ''))
+    const keys = new FleetKeyring([FLEET_SHARED_KEY])
+    for (const version of generatePatchVersions(200)) {
+      const content = { ...signed.content, release: { ...signed.content.release, version } }
+      await fleet.overwrite(releaseObjectName(version), keys.sign(releaseObjectName(version), { ...signed, content }))
+    }
+    expect((await expectAdminSuccess(holder, 'GET /stats?scope=fleet')).fleet.packages.count).toBe(201)
+    await expect.poll(() => fleet.objects('index/')).toHaveLength(1)
+    await expectAdminSuccess(holder, `DELETE /packages/${REGISTRY_HOST}/${WIDGET_PROVIDER}/9.0.0`)
+
+    const empty = await fleet.start({ shared: { syncEvery: '1h' } })
+    expect((await expectAdminSuccess(empty, 'GET /stats?scope=fleet')).fleet.packages.count).toBe(200)
+    expect(await versionsInFleet(empty)).toHaveLength(100)
+    expect(empty.link.requests.filter((request) => request.startsWith('GET releases'))).toHaveLength(1)
+    empty.link.fault = () => 403
+    expect(await versionsInFleet(empty)).toHaveLength(100)
+  })
+})
+
+describe('bucket cleanup', () => {
+  test('deletes replaced archives and old unreferenced archives from the bucket', async () => {
+    await using stage = await openFleetWithClock()
+    const { fleet, advance } = stage
+    const replica = await fleet.start()
+    await cacheWidgetInBucket(fleet, replica, '1.0.0')
+    publishNetModule(fleet.origin, '1.0.0')
+    await fetchModuleFiles(replica, NET_MODULE, '1.0.0')
+    const replaced = await fleet.objects('blobs/')
+    await publishWidgetProvider(fleet.origin, '1.0.0')
+    publishNetModule(fleet.origin, '1.0.0', '# new\n')
+    for (const name of [WIDGET_PROVIDER, NET_MODULE])
+      await expectAdminSuccess(replica, 'POST /refresh', {
+        address: `${REGISTRY_HOST}/${name}`,
+        version: '1.0.0',
+        accept: true,
+      })
+    await expect.poll(async () => (await fleet.objects('blobs/')).filter((name) => replaced.includes(name))).toEqual([])
+
+    const orphan = blobObjectName('0'.repeat(64))
+    await fleet.overwrite(orphan, 'about to get a record')
+    await verify(replica)
+    const before = await fleet.objects('blobs/')
+    expect(before).toContain(orphan)
+    await advance(DAY, replica)
+    await fleet.overwrite(releaseObjectName('2.0.0'), 'may name any archive')
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual(before)
+    await fleet.bucket.delete(releaseObjectName('2.0.0'))
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual(before.filter((name) => name !== orphan))
+  })
+
+  test.each(['provider', 'module'])(
+    'keeps an old unreferenced %s archive that is imported again during the cleanup',
+    async (kind) => {
+      await using stage = await openFleetWithClock()
+      const { fleet, advance } = stage
+      const [first, cleaner, importer] = [
+        await fleet.start(),
+        await fleet.start({ shared: { syncEvery: '1h' } }),
+        await fleet.start({ config: { mode: 'sealed' } }),
+      ]
+      publishNetModule(fleet.origin, '1.0.0')
+      await (kind === 'module'
+        ? fetchModuleFiles(first, NET_MODULE, '1.0.0')
+        : cacheWidgetInBucket(fleet, first, '1.0.0'))
+      const file = join(first.directory, 'fleet.tar')
+      await runAdminCommand(first, 'export', file)
+      first.link.fault = () => 'reset'
+      for (const name of await fleet.objects(kind === 'module' ? 'modules/' : 'releases/'))
+        await fleet.bucket.delete(name)
+      const blobs = await fleet.objects('blobs/')
+      await advance(DAY, cleaner)
+      await advance(0, importer)
+
+      let imported: ReturnType<typeof runAdminCommand> | undefined
+      cleaner.link.fault = async (request) => {
+        if (!/^(?:HEAD|DELETE) blobs/.test(request)) return undefined
+        imported ??= runAdminCommand(importer, 'import', file)
+        await imported
+      }
+      await verify(cleaner)
+      expect(await imported).toMatchObject({ code: 0 })
+      expect(await fleet.objects('blobs/')).toEqual([...blobs, `${blobs[0]}.1`])
+    },
+  )
+
+  test('evicts from the bucket down to maxSize, keeping pinned and recently used items', async () => {
+    await using stage = await openFleetWithClock()
+    const { fleet, advance } = stage
+    const user = await fleet.start()
+    for (const version of generatePatchVersions(3)) await publishWidgetProvider(fleet.origin, version)
+    const digests: string[] = []
+    for (const version of generatePatchVersions(3))
+      digests.push(await cacheWidgetInBucket(fleet, user, version, { archiveBytes: 100_000 }))
+    await expectAdminSuccess(user, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER} 1.0.0`] })
+    await advance(DAY, user)
+    await downloadWidgetProvider(user, '1.0.1')
+    await user.restart()
+    await advance(DAY, user)
+    await verify(await fleet.start({ shared: { maxSize: '1kB' }, config: { mode: 'sealed' } }))
+    expect(await fleet.objects('blobs/')).toHaveLength(3)
+
+    await fleet.start({ shared: { maxSize: '250kB' } })
+    await expect.poll(() => fleet.objects('blobs/')).toEqual(digests.slice(0, 2).map(blobObjectName).sort())
+    await expect
+      .poll(() => listLocallyCachedItems(user))
+      .toEqual(generatePatchVersions(2).map((version) => `${WIDGET_PROVIDER} ${version} ${LINUX_PLATFORM}`))
+    await publishWidgetProvider(fleet.origin, '1.0.2')
+    expect(await downloadWidgetProvider(user, '1.0.2')).toBe('502 CHECKSUM_MISMATCH')
+  })
+
+  test('evicts items unused for maxAge, counting only from when usage tracking began', async () => {
+    await using stage = await openFleetWithClock()
+    const { fleet, advance } = stage
+    const holder = await fleet.start()
+    const [unused, used] = [
+      await cacheWidgetInBucket(fleet, holder, '1.0.0'),
+      await cacheWidgetInBucket(fleet, holder, '2.0.0'),
+    ]
+    publishNetModule(fleet.origin, '1.0.0')
+    await fetchModuleFiles(holder, NET_MODULE, '1.0.0')
+    // Like a replica of an older release, it reports no usage.
+    holder.link.fault = () => 'reset'
+    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    await verify(replica)
+    await advance(100 * DAY, replica)
+    for (const name of await fleet.objects('usage/')) await fleet.bucket.delete(name)
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toHaveLength(3)
+    await advance(20 * DAY, replica)
+    await downloadWidgetProvider(replica, '2.0.0')
+    await advance(20 * DAY, replica)
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual([blobObjectName(used)])
+    expect(await downloadWidgetProvider(replica, '1.0.0')).toBe(unused)
+  })
+})

@@ -1,0 +1,282 @@
+import { describe, expect, it } from 'vitest'
+import { MirrorError } from '../../../../src/base/errors.ts'
+import { CacheEpochTracker } from '../../../../src/server/mirror/epochs.ts'
+import type { CacheResult } from '../../../../src/server/mirror/request-context.ts'
+import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
+import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { createLockingWriter } from '../locked-writes.ts'
+import {
+  captureRejection,
+  createFakeHasher,
+  createProviderTestParts,
+  createTestContext,
+  flushEventLoop,
+  gadgetProviderAddress,
+  type ProviderTestParts,
+  testFreshness,
+  unrestrictedView,
+  VERSION_1_0_0,
+  widgetProviderAddress,
+  widgetV1ReleaseId,
+} from '../parts-fixture.ts'
+import { originUnreachableError } from '../scripted-upstream.ts'
+
+const YEAR = 365 * 86_400_000
+
+const requests = {
+  'index.json': ({ providers }: ProviderTestParts): Promise<CacheResult<unknown>> =>
+    providers.listVersions(unrestrictedView, widgetProviderAddress, createTestContext()),
+  'VERSION.json': ({ providers }: ProviderTestParts): Promise<CacheResult<unknown>> =>
+    providers.listPackages(unrestrictedView, widgetV1ReleaseId, createTestContext()),
+}
+type Route = keyof typeof requests
+
+async function download(
+  { providers }: ProviderTestParts,
+  version = VERSION_1_0_0,
+  platform = 'linux_amd64',
+): Promise<void> {
+  const id = { address: widgetProviderAddress, version, platform: parsePlatform(platform) }
+  const { value } = await providers.openArchive(unrestrictedView, id, createTestContext())
+  await value[Symbol.asyncDispose]()
+}
+
+/** Publishes version 1.0.0, and requests each route once. */
+async function withCachedMetadata(
+  options: Parameters<typeof createProviderTestParts>[0] = {},
+): Promise<ProviderTestParts> {
+  const parts = createProviderTestParts(options)
+  await parts.upstream.publish('1.0.0')
+  for (const request of Object.values(requests)) await request(parts)
+  return parts
+}
+
+/** The same, with one cached archive whose hashes are known. */
+async function withCachedArchive(
+  options: Parameters<typeof createProviderTestParts>[0] = {},
+): Promise<ProviderTestParts> {
+  const parts = await withCachedMetadata(options)
+  await download(parts)
+  const { digest } = (await parts.providerStore.find(widgetV1ReleaseId)).archives.get('linux_amd64') ?? {}
+  if (digest === undefined) throw new Error('nothing is held')
+  if (options?.hasher === undefined) await expect.poll(() => parts.hashes.find(digest)).toBeDefined()
+  for (const request of Object.values(requests)) await request(parts)
+  return parts
+}
+
+/** Returns a result that must have `isCurrent`. */
+async function getCacheable(
+  parts: ProviderTestParts,
+  route: Route,
+): Promise<CacheResult<unknown> & { isCurrent: () => boolean }> {
+  const { isCurrent, ...result } = await requests[route](parts)
+  if (isCurrent === undefined) throw new Error(`the ${result.outcome} says nothing of how long it holds`)
+  return { ...result, isCurrent }
+}
+
+const both: Route[] = ['index.json', 'VERSION.json']
+
+describe.each(both)('a cached %s response', (route) => {
+  it('a cached response stays valid until exactly the end of the freshness period', async () => {
+    const parts = await withCachedMetadata()
+    const cached = await getCacheable(parts, route)
+    parts.upstream.requests.length = 0
+    parts.clock.advance(testFreshness.freshForMs - 1)
+    expect(cached.isCurrent()).toBe(true)
+    expect(await requests[route](parts)).toMatchObject({ value: cached.value, outcome: 'hit' })
+    expect(parts.upstream.requests).toEqual([])
+    parts.clock.advance(1)
+    expect(cached.isCurrent()).toBe(false)
+  })
+
+  it('a cached response is invalidated when the clock is set back', async () => {
+    const parts = await withCachedMetadata()
+    const cached = await getCacheable(parts, route)
+    parts.clock.advance(-1)
+    expect(cached.isCurrent()).toBe(false)
+  })
+
+  it('miss, coalesced and stale responses are never cacheable', async () => {
+    const parts = createProviderTestParts()
+    await parts.upstream.publish('1.0.0')
+    const first = await Promise.all([requests[route](parts), requests[route](parts)])
+    parts.clock.advance(testFreshness.freshForMs)
+    const down = (): never => {
+      throw originUnreachableError()
+    }
+    parts.upstream.beforeVersions = down
+    parts.upstream.beforeRelease = down
+    const stale = [await requests[route](parts), await requests[route](parts)]
+    expect([...first, ...stale].map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced', 'stale', 'stale'])
+    expect([...first, ...stale].filter(({ isCurrent }) => isCurrent !== undefined)).toEqual([])
+  })
+
+  it('a cached response is invalidated when an archive of its provider is downloaded', async () => {
+    const parts = await withCachedMetadata()
+    const cached = await getCacheable(parts, route)
+    await download(parts)
+    expect(cached.isCurrent()).toBe(false)
+  })
+
+  it('a cached response stays valid when another provider is fetched', async () => {
+    const parts = await withCachedMetadata()
+    const cached = await getCacheable(parts, route)
+    await parts.providers.listVersions(unrestrictedView, gadgetProviderAddress, createTestContext())
+    expect(cached.isCurrent()).toBe(true)
+  })
+
+  it('a cached response does not expire on a sealed mirror', async () => {
+    const parts = createProviderTestParts({ ...(await withCachedArchive()), upstreamFor: () => undefined })
+    const cached = await getCacheable(parts, route)
+    parts.clock.advance(YEAR)
+    expect(cached.isCurrent()).toBe(true)
+    expect((await requests[route](parts)).value).toEqual(cached.value)
+  })
+
+  it("writing a provider's record invalidates its responses, even those that are still being built", async () => {
+    const parts = await withCachedArchive()
+    const cached = await getCacheable(parts, route)
+    const { release } = await parts.providerStore.find(widgetV1ReleaseId)
+    if (release === undefined) throw new Error('nothing is held')
+    const pending = getCacheable(parts, route)
+    await createLockingWriter(parts.providerStore).saveRelease(widgetV1ReleaseId, release)
+    expect(cached.isCurrent()).toBe(false)
+    expect((await pending).isCurrent()).toBe(false)
+  })
+})
+
+describe('caching of VERSION.json', () => {
+  it('VERSION.json is not cacheable until the h1 hash of a cached archive is computed', async () => {
+    const computed = Promise.withResolvers<void>()
+    const h1 = parsePackageHash(`h1:${'T'.repeat(43)}=`)
+    if (h1 === undefined) throw new Error('not a hash')
+    const hasher = { ...createFakeHasher(), hash: () => computed.promise.then(() => ({ hashes: [h1] })) }
+    const parts = await withCachedArchive({ hasher })
+    const request = () => requests['VERSION.json'](parts)
+    expect((await request()).isCurrent).toBeUndefined()
+    computed.resolve()
+    await expect.poll(async () => (await request()).isCurrent?.()).toBe(true)
+    expect(JSON.stringify((await request()).value)).toContain(h1)
+  })
+
+  it('a VERSION.json with a missing platform is cached only as long as a 404', async () => {
+    const parts = createProviderTestParts()
+    await parts.upstream.publish('1.0.0')
+    parts.upstream.platformFaults.set('darwin_arm64', 'absent')
+    await requests['VERSION.json'](parts)
+    const cached = await getCacheable(parts, 'VERSION.json')
+    parts.clock.advance(testFreshness.notFoundForMs)
+    expect(cached.isCurrent()).toBe(false)
+  })
+
+  it('VERSION.json is not cacheable while its release record cannot be written', async () => {
+    const parts = createProviderTestParts()
+    await parts.upstream.publish('1.0.0')
+    const put = parts.records.put.bind(parts.records)
+    parts.records.put = () => Promise.reject(new MirrorError('STORAGE_FULL', 'full', { operation: 'write' }))
+    expect((await requests['VERSION.json'](parts)).isCurrent).toBeUndefined()
+    expect((await requests['VERSION.json'](parts)).isCurrent).toBeUndefined()
+    parts.records.put = put
+    await requests['VERSION.json'](parts)
+    expect((await requests['VERSION.json'](parts)).isCurrent?.()).toBe(true)
+  })
+
+  it('VERSION.json is not cacheable during revalidation, and is unchanged after a rejected republish', async () => {
+    const parts = await withCachedArchive()
+    const cached = await getCacheable(parts, 'VERSION.json')
+    parts.clock.advance(testFreshness.freshForMs)
+    await parts.upstream.publish('1.0.0', { generation: 2 })
+    expect((await requests['VERSION.json'](parts)).isCurrent).toBeUndefined()
+    await parts.releases.idle()
+    expect(parts.observed).toContain('changed')
+    expect(cached.isCurrent()).toBe(false)
+    expect((await getCacheable(parts, 'VERSION.json')).value).toEqual(cached.value)
+  })
+
+  it('a cached VERSION.json is invalidated when a platform from SHA256SUMS turns out to be missing', async () => {
+    const parts = createProviderTestParts()
+    await parts.upstream.publish('1.0.0')
+    parts.upstream.platformFaults.set('darwin_arm64', originUnreachableError())
+    await requests['VERSION.json'](parts)
+    const cached = await getCacheable(parts, 'VERSION.json')
+    parts.upstream.platformFaults.set('darwin_arm64', 'absent')
+    await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
+    expect(cached.isCurrent()).toBe(false)
+    expect((await requests['VERSION.json'](parts)).value).not.toEqual(cached.value)
+  })
+
+  it('a cached VERSION.json is invalidated when the release gains a platform', async () => {
+    const parts = createProviderTestParts()
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
+    await requests['VERSION.json'](parts)
+    const cached = await getCacheable(parts, 'VERSION.json')
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
+    parts.clock.advance(testFreshness.freshForMs - 1)
+    await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
+    expect(cached.isCurrent()).toBe(false)
+  })
+})
+
+it('a cached index.json is invalidated when a request for a new version refreshes the list', async () => {
+  const parts = await withCachedMetadata()
+  const cached = await getCacheable(parts, 'index.json')
+  await parts.upstream.publish('1.1.0')
+  parts.clock.advance(1)
+  await parts.providerLists.getVersion(
+    { address: widgetProviderAddress, version: assertVersion('1.1.0') },
+    createTestContext(),
+  )
+  expect(cached.isCurrent()).toBe(false)
+  expect((await requests['index.json'](parts)).value).toEqual(['1.0.0', '1.1.0'])
+})
+
+it('a cached index.json is invalidated when the origin reports that the provider is gone', async () => {
+  const parts = await withCachedArchive()
+  const cached = await getCacheable(parts, 'index.json')
+  parts.upstream.withdraw('1.0.0')
+  parts.clock.advance(1)
+  await captureRejection(
+    parts.providers.listPackages(
+      unrestrictedView,
+      { address: widgetProviderAddress, version: assertVersion('9.9.9') },
+      createTestContext(),
+    ),
+  )
+  expect(cached.isCurrent()).toBe(false)
+})
+
+describe('cache epochs', () => {
+  it('a cache epoch that starts during a write is invalidated when the write completes', async () => {
+    const parts = await withCachedArchive()
+    const archive = (await parts.providerStore.find(widgetV1ReleaseId)).archives.get('linux_amd64')
+    if (archive === undefined) throw new Error('nothing is held')
+    const { providerStore, records } = createProviderTestParts(parts)
+    const children = records.children.bind(records)
+    const gate = Promise.withResolvers<void>()
+    records.children = async (prefix) => {
+      if (prefix.at(-1) === 'versions') await gate.promise
+      return children(prefix)
+    }
+    void providerStore.installableVersions(widgetProviderAddress)
+    const saving = createLockingWriter(providerStore).saveArchive(
+      { ...widgetV1ReleaseId, platform: parsePlatform('linux_amd64') },
+      archive,
+    )
+    await flushEventLoop()
+    // The record is written, but the list of what can be installed is still to be changed.
+    const last = providerStore.epochs.of(formatProviderAddress(widgetProviderAddress))
+    gate.resolve()
+    await saving
+    expect(last.isCurrent).toBe(false)
+  })
+
+  it('a cache epoch is invalidated when it is evicted from memory', () => {
+    const epochs = new CacheEpochTracker()
+    const first = epochs.of(formatProviderAddress(widgetProviderAddress))
+    for (let each = 0; each < 5_000; each++) epochs.of(`registry.example.test/acme/p${each}`)
+    expect(first.isCurrent).toBe(false)
+    expect(epochs.of(formatProviderAddress(widgetProviderAddress)).isCurrent).toBe(true)
+  })
+})

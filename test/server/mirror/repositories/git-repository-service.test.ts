@@ -1,0 +1,88 @@
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { GitRepositoryService } from '../../../../src/server/mirror/repositories/git-repository-service.ts'
+import type { RepositoryParts } from '../../../../src/server/mirror/repositories/repository-parts.ts'
+import { parseRepositoryAddress } from '../../../../src/terraform/protocol/repository-address.ts'
+import { unrestrictedView } from '../parts-fixture.ts'
+
+const address = parseRepositoryAddress('git.example.test', 'acme/net')
+const request = { body: Buffer.from('want 1234'), protocol: 'version=2', signal: new AbortController().signal }
+
+/** A service with one cached repository, whose responses come from `respond`. */
+function createRepositories(respond: () => AsyncIterable<Uint8Array>): GitRepositoryService {
+  const parts = {
+    copies: { has: async () => true, serveUploadPack: async () => respond() },
+    space: { use: (_: unknown, work: () => unknown) => work() },
+    source: { isLive: false },
+    isAllowed: () => true,
+  }
+  return new GitRepositoryService(parts as unknown as RepositoryParts)
+}
+
+it('git clients that stop reading their packs do not block other clients', async () => {
+  const repositories = createRepositories(async function* () {
+    yield Buffer.from('000dpackfile\n')
+    yield Buffer.from('0011\x01PACK12345678')
+  })
+  const stopped = Promise.withResolvers<void>()
+  const stuck = Array.from({ length: 20 }, () =>
+    repositories.serveUploadPack(unrestrictedView, address, request, async (chunks) => {
+      for await (const chunk of chunks) if (chunk.includes(1)) await stopped.promise
+    }),
+  )
+  const read: string[] = []
+  await repositories.serveUploadPack(unrestrictedView, address, request, async (chunks) => {
+    for await (const chunk of chunks) read.push(String(chunk))
+  })
+  expect(read).toEqual(['000dpackfile\n', '0011\x01PACK12345678'])
+  stopped.resolve()
+  await Promise.all(stuck)
+})
+
+it('at most eight git packs are built concurrently', async () => {
+  const made = Promise.withResolvers<void>()
+  let making = 0
+  const repositories = createRepositories(async function* () {
+    making += 1
+    await made.promise
+    yield Buffer.from('PACK')
+  })
+  const responses = Array.from({ length: 20 }, () =>
+    repositories.serveUploadPack(unrestrictedView, address, request, async (chunks) => {
+      for await (const _ of chunks);
+    }),
+  )
+  await expect.poll(() => making).toBe(8)
+  made.resolve()
+  await Promise.all(responses)
+  expect(making).toBe(20)
+})
+
+it.each([
+  ['packs', 32, request],
+  ['lists of refs', 16, { ...request, body: undefined }],
+])(
+  'slow readers of %s occupy at most %i git processes, and further clients time out with OVERLOADED',
+  async (_, limit, sent) => {
+    vi.useFakeTimers()
+    onTestFinished(() => void vi.useRealTimers())
+    let started = 0
+    const repositories = createRepositories(async function* () {
+      started += 1
+      yield Buffer.from('PACK')
+    })
+    const stopped = Promise.withResolvers<void>()
+    const readSlowly = () =>
+      repositories.serveUploadPack(unrestrictedView, address, sent, async (chunks) => {
+        for await (const _ of chunks) await stopped.promise
+      })
+    const slow = Array.from({ length: limit }, readSlowly)
+    const late = readSlowly().catch((error: unknown) => error)
+    await vi.advanceTimersByTimeAsync(60_000)
+    expect(await late).toMatchObject({ code: 'OVERLOADED' })
+    expect(started).toBe(limit)
+    const waiting = readSlowly()
+    stopped.resolve()
+    await Promise.all([...slow, waiting])
+    expect(started).toBe(limit + 1)
+  },
+)
