@@ -19,7 +19,10 @@ export interface CliClientOptions {
   readonly shorten: (path: string) => string
 }
 
-/** The real `terraform` or `tofu`. @throws Error if it does not run */
+/**
+ * The real `terraform` or `tofu`.
+ * @throws Error if it does not run
+ */
 export async function createCliClient(options: CliClientOptions): Promise<DemoClient> {
   const { program, signal, shorten } = options
   const command = program.slice(program.lastIndexOf('/') + 1)

@@ -56,7 +56,10 @@ export async function lockDirectory(directory: string, signal: AbortSignal): Pro
   }
 }
 
-/** Tries once. Undefined if a live process has the lock, or wants it at this moment. @throws plain system errors */
+/**
+ * Tries once. Undefined if a live process has the lock, or wants it at this moment.
+ * @throws plain system errors
+ */
 export function tryLockDirectory(directory: string): Promise<AsyncDisposable | undefined> {
   return lockDirectory(directory, AbortSignal.abort()).catch((error: Error) => {
     if (error.name === 'AbortError') return undefined

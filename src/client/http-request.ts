@@ -39,7 +39,10 @@ export function sendClientRequest(url: URL, agent: Agent, request: ClientHttpReq
   })
 }
 
-/** Reads a whole small response. @throws MirrorError `UPSTREAM_UNREACHABLE` if it breaks off or is over 16 MB */
+/**
+ * Reads a whole small response.
+ * @throws MirrorError `UPSTREAM_UNREACHABLE` if it breaks off or is over 16 MB
+ */
 export function readSmallBody(response: Readable, url: URL): Promise<Buffer> {
   return readResponseBody(response, MAX_TEXT_BYTES).catch((error: Error) => {
     const message = `cannot read the response of ${url.host}: ${error.message}`

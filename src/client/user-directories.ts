@@ -48,7 +48,10 @@ export function findConfigDirectory(env = process.env): string {
   return resolve(env.XDG_CONFIG_HOME || env.APPDATA || join(findHomeDirectory(), '.config'), 'terramirror')
 }
 
-/** The most bytes that the cache directory may hold. @throws MirrorError `CONFIGURATION` */
+/**
+ * The most bytes that the cache directory may hold.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export function findCacheSizeLimit({ TERRAMIRROR_CACHE_SIZE: text } = process.env): number {
   const bytes = text ? parseByteSize(text) : DEFAULT_CACHE_BYTES
   if (bytes !== undefined && bytes > 1) return bytes

@@ -18,7 +18,10 @@ export function usageError(message: string): CommandError {
   return new CommandError(message, { exitCode: 2 })
 }
 
-/** Runs a parser on an argument. @throws CommandError (usage) if the parser rejects it */
+/**
+ * Runs a parser on an argument.
+ * @throws CommandError (usage) if the parser rejects it
+ */
 export function parseOrThrowUsageError<T>(parse: () => T): T {
   try {
     return parse()

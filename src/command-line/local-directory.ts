@@ -35,7 +35,10 @@ export class LocalDirectory {
     this.workTree = findWorkTree(this.top)
   }
 
-  /** The entries of a directory, sorted by name. @throws the error of the file system */
+  /**
+   * The entries of a directory, sorted by name.
+   * @throws the error of the file system
+   */
   list(directory: string): LocalDirectoryEntry[] {
     const entries = readdirSync(join(this.top, directory), { withFileTypes: true })
     return entries

@@ -7,7 +7,10 @@ export function collectRepeatedOption(value: string, previous: readonly string[]
   return [...previous, value]
 }
 
-/** The text of a file that an option names; `-` is standard input. @throws CommandError (usage) */
+/**
+ * The text of a file that an option names; `-` is standard input.
+ * @throws CommandError (usage)
+ */
 export async function readTextFile(file: string): Promise<string> {
   try {
     return decodeTextFile(file === '-' ? await buffer(process.stdin) : await readFile(file), file)

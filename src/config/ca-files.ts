@@ -35,7 +35,10 @@ function listCaFiles({
   return sections.flatMap(([path, { caFile }]) => (caFile === undefined ? [] : [{ path, caFile }]))
 }
 
-/** Reads certificates. `key` is the configuration key that names the file. @throws MirrorError `CONFIGURATION` */
+/**
+ * Reads certificates. `key` is the configuration key that names the file.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readPemCertificateFile(file: string, key: string): Promise<string> {
   const text = await readFile(file, 'utf8').catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${getErrnoCode(error)})`, { key }, error)

@@ -99,7 +99,10 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)
 }
 
-/** Empty means not set. @throws MirrorError `CONFIGURATION` naming the variable, not its value */
+/**
+ * Empty means not set.
+ * @throws MirrorError `CONFIGURATION` naming the variable, not its value
+ */
 function withAdminTokenOfEnvironment(config: Config, env: NodeJS.ProcessEnv): Config {
   const text = env[ADMIN_TOKEN_VARIABLE]
   if (!text || config.admin === 'off' || config.admin.token !== undefined) return config

@@ -4,9 +4,20 @@ const TIME_PART = /(\d+(?:\.\d+)?) ?([a-z]+)(?: |$|(?=\d))/iy
 const MILLISECONDS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 /** Aliases of the units. */
 const LONG_UNITS: Readonly<Record<string, string>> = {
-  ...{ sec: 's', secs: 's', second: 's', seconds: 's' },
-  ...{ min: 'm', mins: 'm', minute: 'm', minutes: 'm' },
-  ...{ hr: 'h', hrs: 'h', hour: 'h', hours: 'h', day: 'd', days: 'd' },
+  sec: 's',
+  secs: 's',
+  second: 's',
+  seconds: 's',
+  min: 'm',
+  mins: 'm',
+  minute: 'm',
+  minutes: 'm',
+  hr: 'h',
+  hrs: 'h',
+  hour: 'h',
+  hours: 'h',
+  day: 'd',
+  days: 'd',
 }
 const WEEK = /^(?:w|weeks?)$/
 /** Longer input is rejected. */

@@ -20,7 +20,10 @@ type PublishedPage<Cached, Uncached> = AdminListPage<Cached> & { uncached?: Unca
     'warnings'
   >
 
-/** The pages of a list of packages or modules, with the in-house items that are not cached. @throws CommandError */
+/**
+ * The pages of a list of packages or modules, with the in-house items that are not cached.
+ * @throws CommandError
+ */
 export async function* listPagesIncludingInHouse<Cached extends Named, Uncached extends Named>(
   client: AdminClient,
   request: { path: readonly string[]; query: AdminQueryParams; schema: z.ZodType<PublishedPage<Cached, Uncached>> },

@@ -33,7 +33,10 @@ export function parseRepositoryWithoutRef(args: readonly string[]): string | und
   throw usageError(`a git repository is one item with all its refs; write ${named.address}`)
 }
 
-/** The repository with this name, if it is cached. @throws CommandError */
+/**
+ * The repository with this name, if it is cached.
+ * @throws CommandError
+ */
 export async function findCachedRepository(
   client: AdminClient,
   address: string,

@@ -94,7 +94,11 @@ export async function startBenchMirror(parts: {
     const [, url = '', port = ''] = await service.waitForLine(/^at (https?:\/\/\S+:(\d+)\/)providers\/$/m)
     const readyMs = performance.now() - startedAt
     return {
-      ...{ service, url, port: Number(port), dataDir, readyMs },
+      service,
+      url,
+      port: Number(port),
+      dataDir,
+      readyMs,
       at: (path) => `${url}providers/${BENCH_REGISTRY_HOST}/${path}`,
       [Symbol.asyncDispose]: () => service[Symbol.asyncDispose](),
     }
@@ -104,7 +108,10 @@ export async function startBenchMirror(parts: {
   }
 }
 
-/** Returns the `VERSION.json` at `url` as soon as it has an `h1:`. @throws Error after a minute */
+/**
+ * Returns the `VERSION.json` at `url` as soon as it has an `h1:`.
+ * @throws Error after a minute
+ */
 export async function waitForH1Hash(url: string, caFile: string): Promise<string> {
   for (let tries = 0; tries < 300; tries++) {
     const document = await runBenchTool('curl', ['-fsS', '--cacert', caFile, url])

@@ -76,7 +76,13 @@ async function fillVersion(dataDir: string, { address, version, platforms }: Fil
   await writeBlob(dataDir, sums, sumsText)
   for (const { digest, bytes } of archives) await writeBlob(dataDir, digest, bytes)
   await writeRecord(dataDir, [...key, 'release'], {
-    ...{ format: 1, address, version, spelling: version, generation: 1, firstSeenAt: DATE, recordedAt: DATE },
+    format: 1,
+    address,
+    version,
+    spelling: version,
+    generation: 1,
+    firstSeenAt: DATE,
+    recordedAt: DATE,
     files: archives.map(({ filename, digest }) => ({ filename, digest })),
     complete: true,
     platforms: Object.fromEntries(
@@ -93,8 +99,17 @@ async function fillVersion(dataDir: string, { address, version, platforms }: Fil
   await writeRecord(dataDir, [...key, 'pin'], { format: 1, generation: 1, pinnedAt: DATE })
   for (const { platform, filename, digest, bytes, archiveUrl } of archives) {
     await writeRecord(dataDir, [...key, 'archives', platform], {
-      ...{ format: 1, address, version, platform, filename, digest, size: bytes.length, generation: 1 },
-      ...{ authentication: authenticate(digest), archiveUrl, cachedAt: DATE },
+      format: 1,
+      address,
+      version,
+      platform,
+      filename,
+      digest,
+      size: bytes.length,
+      generation: 1,
+      authentication: authenticate(digest),
+      archiveUrl,
+      cachedAt: DATE,
     })
   }
 }

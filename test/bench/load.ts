@@ -53,7 +53,10 @@ export interface CurlDownloadOptions {
   readonly resolve?: string
 }
 
-/** Downloads a URL, throwing the bytes away. @throws Error if any of the downloads fails */
+/**
+ * Downloads a URL, throwing the bytes away.
+ * @throws Error if any of the downloads fails
+ */
 export async function downloadWithCurl(url: string, options: CurlDownloadOptions): Promise<CurlDownloadResult> {
   const { clients = 1, repetitions = 1 } = options
   const startedAt = performance.now()
@@ -80,7 +83,10 @@ export function curlArguments(
   return [...parallel, '-sS', '--http1.1', '--cacert', caFile, '-w', format, ...names, ...targets]
 }
 
-/** Runs a program to its end and gives its output. @throws Error with its output if it fails */
+/**
+ * Runs a program to its end and gives its output.
+ * @throws Error with its output if it fails
+ */
 export async function runBenchTool(tool: BenchToolName, args: readonly string[], cpu?: string): Promise<string> {
   const command = [resolveToolPath(tool), ...args]
   const [program = '', ...rest] = cpu === undefined ? command : [resolveToolPath('taskset'), '-c', cpu, ...command]

@@ -32,7 +32,10 @@ export class MonitoredProcess implements AsyncDisposable {
     this.#exited = once(this.child, 'exit')
   }
 
-  /** Waits for a line on stdout. @throws Error if the process ends, or after 2 minutes */
+  /**
+   * Waits for a line on stdout.
+   * @throws Error if the process ends, or after 2 minutes
+   */
   async waitForLine(pattern: RegExp): Promise<RegExpExecArray> {
     const late = AbortSignal.timeout(120_000)
     const ended = this.#exited.then(() => Promise.reject(new Error(`${this.child.spawnfile} ended at once`)))

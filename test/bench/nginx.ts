@@ -16,7 +16,10 @@ export interface NginxOptions {
   readonly port: number
 }
 
-/** Starts nginx with one worker. Disposing of it ends it. @throws Error with its log if it does not listen */
+/**
+ * Starts nginx with one worker. Disposing of it ends it.
+ * @throws Error with its log if it does not listen
+ */
 export async function startNginx(options: NginxOptions): Promise<MonitoredProcess> {
   const { directory, cpu, port } = options
   await mkdir(directory, { recursive: true })

@@ -126,7 +126,10 @@ export async function measureOriginRequests(stage: BenchEnvironment): Promise<Be
   return { title: 'Origin requests', method: REQUESTS_METHOD, rows }
 }
 
-/** Runs on a new machine, with `config` as the CLI configuration. @throws Error with the output if it fails */
+/**
+ * Runs on a new machine, with `config` as the CLI configuration.
+ * @throws Error with the output if it fails
+ */
 async function init({ caFile }: BenchEnvironment, tool: string, config: string, files: Record<string, string>) {
   await using laptop = await TestLaptop.create()
   const cwd = await laptop.project({ ...files, 'cli.tfrc': config })

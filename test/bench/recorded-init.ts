@@ -51,7 +51,10 @@ export function listInitRequestsToOrigin(
   ]
 }
 
-/** Sends the requests one after another, from the client's core. @throws Error if one fails */
+/**
+ * Sends the requests one after another, from the client's core.
+ * @throws Error if one fails
+ */
 export async function replayInitRequests(
   requests: readonly TerraformInitRequest[],
   caFile: string,

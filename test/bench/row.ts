@@ -54,7 +54,10 @@ export function formatTwoSignificantDigits(value: number): string {
   return value.toLocaleString('en', { minimumSignificantDigits: 2, maximumSignificantDigits: 2, useGrouping: false })
 }
 
-/** What was measured for the first row that begins with `start`. @throws Error if there is none */
+/**
+ * What was measured for the first row that begins with `start`.
+ * @throws Error if there is none
+ */
 export function getRowMeasurement({ title, rows }: BenchReportSection, start: string): string {
   const row = rows.find(({ what }) => what.startsWith(start))
   if (row === undefined) throw new Error(`the section "${title}" has no row "${start}"`)

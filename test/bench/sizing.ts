@@ -7,7 +7,10 @@ const MINUTES_PER_JOB = 5
 const MEMORY_MARGIN = 1.25
 const MEMORY_STEP_MIB = 64
 
-/** Which machine serves how many runners, in Markdown. @throws Error if the morning of CI lacks a figure */
+/**
+ * Which machine serves how many runners, in Markdown.
+ * @throws Error if the morning of CI lacks a figure
+ */
 export function formatSizingGuide(morning: BenchReportSection): string {
   const figure = (row: string): number => Number.parseFloat(getRowMeasurement(morning, row))
   const initMB = figure('archives of one')

@@ -277,7 +277,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       await using job = await openJob(online)
       const unit = formatRequiredProviders({ widget: '1.2.0' })
       const files = {
-        ...{ 'a/terragrunt.hcl': '', 'a/main.tf': unit, 'b/terragrunt.hcl': '', 'b/main.tf': unit },
+        'a/terragrunt.hcl': '',
+        'a/main.tf': unit,
+        'b/terragrunt.hcl': '',
+        'b/main.tf': unit,
         'c/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/net/aws?version=1.1.0"\n}\n',
       }
       const PATH = `${dirname(terragrunt ?? '')}:${job.env.PATH}`

@@ -84,19 +84,16 @@ export const FULL_VALUES_BY_MODE = {
       annotations: { backup: 'daily' },
     },
     service: {
-      ...{
-        type: 'LoadBalancer',
-        port: 443,
-        nodePort: 30_443,
-        appProtocol: 'https',
-        labels: { a: 'b' },
-        externalTrafficPolicy: 'Local',
-      },
-      ...{
-        ipFamilyPolicy: 'PreferDualStack',
-        loadBalancerClass: 'example.com/own',
-        loadBalancerSourceRanges: ['192.0.2.0/24'],
-      },
+      type: 'LoadBalancer',
+      port: 443,
+      nodePort: 30_443,
+      appProtocol: 'https',
+      labels: { a: 'b' },
+      externalTrafficPolicy: 'Local',
+
+      ipFamilyPolicy: 'PreferDualStack',
+      loadBalancerClass: 'example.com/own',
+      loadBalancerSourceRanges: ['192.0.2.0/24'],
     },
     ingress: {
       enabled: true,

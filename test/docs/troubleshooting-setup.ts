@@ -87,7 +87,13 @@ export async function startTroubleshootingSetup(): Promise<TroubleshootingSetup>
   const mirrors = [mirror, sealed, full, guarded, plain]
   const resources = opened.move()
   return {
-    ...{ origin, mirror, sealed, full, guarded, plain, brokenServers },
+    origin,
+    mirror,
+    sealed,
+    full,
+    guarded,
+    plain,
+    brokenServers,
     opened: resources,
     caPem: [ca.caPem, ...mirrors.map(({ caPem }) => caPem)].join('\n'),
     log: () => mirrors.map(({ logText }) => logText).join(''),

@@ -62,7 +62,9 @@ async function examine({ token, client, env, ...options }: Options, fixture = se
   const trust = { SSL_CERT_FILE: join(mirror.dataDir, 'trust/ca.pem'), SSL_CERT_DIR: join(laptop.directory, 'none') }
   if (client !== undefined) await fixture.write('cli.tfrc', client)
   const findings = await fixture.runDoctor({
-    ...{ isOffline: true, providers: [], baseUrl: new URL(mirror.url) },
+    isOffline: true,
+    providers: [],
+    baseUrl: new URL(mirror.url),
     ...(client === undefined ? {} : { clientFile: 'cli.tfrc' }),
     env: { ...trust, TERRAMIRROR_TOKEN: token, ...env },
     ...options,

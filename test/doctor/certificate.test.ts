@@ -33,7 +33,9 @@ async function examineFiles(
 ): Promise<DoctorReport> {
   const tls = { certFile: './tls.crt', keyFile: './tls.key' }
   await using fixture = await createDoctorFixture(origin, {
-    ...{ listen: { port: await freePort(), tls }, publicUrl: `https://${NAME}/`, mode: 'sealed' },
+    listen: { port: await freePort(), tls },
+    publicUrl: `https://${NAME}/`,
+    mode: 'sealed',
     ...more,
   })
   await fixture.write('tls.crt', files.cert)

@@ -28,16 +28,14 @@ beforeAll(async () => {
   const config = await loadConfig({ set: [], cwd: directory, env: {} })
   const log = createLog({ level: 'silent', format: 'json' }, { write: () => undefined })
   context = {
-    ...{
-      config,
-      log,
-      env: {},
-      baseUrl: undefined,
-      isOffline: true,
-      isRunning: false,
-      otherUser: undefined,
-      providers: [],
-    },
+    config,
+    log,
+    env: {},
+    baseUrl: undefined,
+    isOffline: true,
+    isRunning: false,
+    otherUser: undefined,
+    providers: [],
     now: () => new Date(),
   }
 })

@@ -67,14 +67,13 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
       GIT_SSL_CAINFO: override && join(directory.path, override),
     },
     baseUrl: undefined,
-    ...{
-      isOffline: true,
-      isRunning: false,
-      otherUser: undefined,
-      providers: [],
-      now: () => new Date(),
-      log: silentLog(),
-    },
+
+    isOffline: true,
+    isRunning: false,
+    otherUser: undefined,
+    providers: [],
+    now: () => new Date(),
+    log: silentLog(),
   }
   const findings = await checkGitClient(context, AbortSignal.timeout(30_000))
   expect(findings.at(-1)).toMatchObject({ verdict, text: expect.stringMatching(message) })

@@ -16,7 +16,10 @@ export interface DockerfileStage {
   readonly instructions: readonly DockerfileInstruction[]
 }
 
-/** Reads the part of the Dockerfile language that ours uses. @throws Error for anything else */
+/**
+ * Reads the part of the Dockerfile language that ours uses.
+ * @throws Error for anything else
+ */
 export function readDockerfile(file: string, given: Readonly<Record<string, string>> = {}): DockerfileStage[] {
   const text = readFileSync(file, 'utf8')
     .replaceAll(/^\s*#.*\n/gm, '')

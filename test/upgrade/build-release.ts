@@ -5,7 +5,10 @@ import { PROJECT_ROOT } from '../../packaging/bundle.ts'
 import { tryOrUndefined } from '../../src/base/errors.ts'
 import { usageError } from '../../src/command-line/command-error.ts'
 
-/** The full ID of a tag or commit. @throws CommandError with the remedy, if this clone lacks it */
+/**
+ * The full ID of a tag or commit.
+ * @throws CommandError with the remedy, if this clone lacks it
+ */
 export function resolveCommit(release: string): string {
   const git = (...args: string[]) => tryOrUndefined(() => run('git', ['rev-parse', ...args]))
   const commit = git('--verify', '--quiet', `${release}^{commit}`)

@@ -3,7 +3,10 @@ import { setImmediate } from 'node:timers/promises'
 const BUSY_MS = 10
 let yieldedAt = 0
 
-/** Lets other work run, if the process may have been busy for a while. @throws the reason of the signal */
+/**
+ * Lets other work run, if the process may have been busy for a while.
+ * @throws the reason of the signal
+ */
 export async function yieldToEventLoop({ signal }: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
   signal?.throwIfAborted()
   if (performance.now() - yieldedAt < BUSY_MS) return

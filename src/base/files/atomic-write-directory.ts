@@ -47,7 +47,10 @@ export class AtomicWriteDirectory {
     return join(this.path, name)
   }
 
-  /** Undefined if there is no such file. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Undefined if there is no such file.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   read(name: string): Promise<string | undefined> {
     return this.#withStorageErrors(`read ${this.file(name)}`, () =>
       readFile(this.file(name), 'utf8').catch((error: unknown) => {

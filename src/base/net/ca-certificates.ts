@@ -14,7 +14,10 @@ export function listDefaultRootCas(): string[] {
   return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
 }
 
-/** The certificates in a file in PEM or DER format; at least one. @throws MirrorError `CONFIGURATION` */
+/**
+ * The certificates in a file in PEM or DER format; at least one.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readCaFile(file: string): Promise<X509Certificate[]> {
   const bytes = await readFile(file).catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${getErrnoCode(error)})`, {}, error)

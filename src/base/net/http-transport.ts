@@ -94,7 +94,10 @@ export function sendHttpRequest(
   })
 }
 
-/** Reads a whole response. @throws RangeError if it is larger than `maxBytes`; what the stream throws */
+/**
+ * Reads a whole response.
+ * @throws RangeError if it is larger than `maxBytes`; what the stream throws
+ */
 export async function readResponseBody(response: Readable, maxBytes: number): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0

@@ -15,7 +15,10 @@ export const UNBUNDLED_PACKAGE_FILES = [
   '{LICEN[CS]E,README,readme}*',
 ]
 
-/** The directory in which such a package is installed. @throws Error if it is missing */
+/**
+ * The directory in which such a package is installed.
+ * @throws Error if it is missing
+ */
 export function findUnbundledPackage(name: (typeof UNBUNDLED_PACKAGES)[number]): string {
   return dirname(findPackageJSON(name, import.meta.url) ?? '')
 }

@@ -26,7 +26,10 @@ export async function readCaNameConstraints(certificate: X509Certificate): Promi
   }
 }
 
-/** The DNS names and IP addresses of a certificate, as written in it. @throws Error of the ASN.1 library */
+/**
+ * The DNS names and IP addresses of a certificate, as written in it.
+ * @throws Error of the ASN.1 library
+ */
 export async function readSubjectAltNames(certificate: X509Certificate): Promise<string[]> {
   const { AsnConvert, asn1X509 } = await loadAsn1Library()
   const extension = await findExtension(certificate, SUBJECT_ALTERNATIVE_NAME_OID)

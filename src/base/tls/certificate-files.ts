@@ -46,7 +46,10 @@ export class CertificateFileWatcher implements AsyncDisposable {
     this.#fingerprint = fingerprint
   }
 
-  /** Reads the files; the caller disposes. @throws MirrorError `CONFIGURATION` if they cannot be used */
+  /**
+   * Reads the files; the caller disposes.
+   * @throws MirrorError `CONFIGURATION` if they cannot be used
+   */
   static async open(options: CertificateFileWatcherOptions): Promise<CertificateFileWatcher> {
     const snapshot = await readSnapshot(options)
     if ('problem' in snapshot)

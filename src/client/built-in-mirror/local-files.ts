@@ -43,7 +43,10 @@ export function getLocalMirrorInstance(name?: string) {
   }
 }
 
-/** All instances, running or not, with the main one first. @throws plain system errors */
+/**
+ * All instances, running or not, with the main one first.
+ * @throws plain system errors
+ */
 export async function listLocalMirrorInstances(): Promise<[LocalMirrorInstance, ...LocalMirrorInstance[]]> {
   const entries = await fallbackIfMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
   return [

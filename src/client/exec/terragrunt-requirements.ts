@@ -18,7 +18,10 @@ interface Run {
   readonly env: NodeJS.ProcessEnv
 }
 
-/** Reports the sources of the units after Terragrunt has failed. @throws plain system errors */
+/**
+ * Reports the sources of the units after Terragrunt has failed.
+ * @throws plain system errors
+ */
 export async function reportTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {
   const { registry = TFR_PLACEHOLDER_HOST, session } = run
   const needs: InitRequirement[] = []

@@ -29,7 +29,10 @@ export class ProgramCache implements AsyncDisposable {
     this.#maxBytes = maxBytes
   }
 
-  /** Uses a temporary directory if the user has no cache. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
+  /**
+   * Uses a temporary directory if the user has no cache.
+   * @throws MirrorError `CONFIGURATION`, `STORAGE_*`
+   */
   static async open(): Promise<ProgramCache> {
     const [directory, limit] = [join(findCacheDirectory(), 'programs'), findCacheSizeLimit()]
     try {

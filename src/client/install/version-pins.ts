@@ -57,7 +57,10 @@ export async function readVersionFilePins(
   throw usageError(`${source} pins no program; ${remedy}`)
 }
 
-/** The pins in the version files in and above a directory, the nearest first. @throws CommandError */
+/**
+ * The pins in the version files in and above a directory, the nearest first.
+ * @throws CommandError
+ */
 export async function findProgramVersionPins(start: string): Promise<ProgramVersionPin[]> {
   const directories = listDirectories(start)
   const env = await findMiseSettings(directories)

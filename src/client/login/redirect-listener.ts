@@ -13,7 +13,10 @@ export interface LoginRedirectListener extends Disposable {
   receive(state: string): Promise<URL>
 }
 
-/** Listens on the first free port of a range. @throws CommandError if there is none */
+/**
+ * Listens on the first free port of a range.
+ * @throws CommandError if there is none
+ */
 export async function listenForLoginRedirect([first, last]: readonly [number, number]): Promise<LoginRedirectListener> {
   for (let port = first; port <= last; port++) {
     // A browser may resolve `localhost` to either address, so no other program may have one of them.

@@ -38,7 +38,10 @@ export function openSourceTree(directory: string, env: NodeJS.ProcessEnv = {}): 
   })
 }
 
-/** Undefined unless it is a regular file of the size of a configuration. @throws plain system errors */
+/**
+ * Undefined unless it is a regular file of the size of a configuration.
+ * @throws plain system errors
+ */
 export function readSmallRegularFile(file: string): string | undefined {
   // A pipe can be read only once, and that must be for the client.
   const found = statSync(file)

@@ -44,7 +44,10 @@ export class KubeApiClient implements AsyncDisposable {
     this.#agent = new Agent({ connect: access.tls, allowH2: false, headersTimeout: REQUEST_TIMEOUT_MS })
   }
 
-  /** The parsed response. @throws ApiError, or the error of the connection */
+  /**
+   * The parsed response.
+   * @throws ApiError, or the error of the connection
+   */
   async send<T>(apiRequest: KubeApiRequest): Promise<T> {
     const body = await this.#open(apiRequest, { bodyTimeout: REQUEST_TIMEOUT_MS })
     return (await body.json()) as T

@@ -60,7 +60,10 @@ async function refresh(command: Command, args: readonly string[], options: Optio
   if (result.outcome === 'changed') process.exitCode = 1
 }
 
-/** A provider or module. @throws CommandError (usage) */
+/**
+ * A provider or module.
+ * @throws CommandError (usage)
+ */
 function parseAddressAndVersion(args: readonly string[]): { address: string; version?: string | undefined } {
   const { version, ...item } = parseItemArgument(args)
   if ('platform' in item) throw usageError('a version is refreshed with all its platforms; leave the platform out')

@@ -82,7 +82,10 @@ const SECRET = new RegExp(
 )
 const MAX_NAMED = 10
 
-/** Reads the ignore files of a source, and queries git about a directory. @throws CommandError */
+/**
+ * Reads the ignore files of a source, and queries git about a directory.
+ * @throws CommandError
+ */
 export async function selectFilesToPublish(
   source: LocalModuleSource,
   options: ModulePublishOptions,

@@ -14,7 +14,10 @@ import { type ExcludedPath, type FileToPublish, type ReleaseToPublish, wrapFileR
 /** The manifest's name at the top of a repository. GoReleaser does not copy it to `dist/`. */
 const MANIFEST = 'terraform-registry-manifest.json'
 
-/** The release files among `paths`, and directly in the directories among them. @throws CommandError */
+/**
+ * The release files among `paths`, and directly in the directories among them.
+ * @throws CommandError
+ */
 export async function prepareProviderUpload(paths: readonly string[]): Promise<ReleaseToPublish> {
   const found = await findFiles(paths)
   const sources = new Map<string, string>()

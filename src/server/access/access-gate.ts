@@ -104,7 +104,10 @@ export interface SignedInUser {
 /** How browsers sign in at the OIDC provider. */
 export interface BrowserLogin {
   readonly accounts: readonly LoginAccount[]
-  /** Where to send the browser. @throws MirrorError `UPSTREAM_*` */
+  /**
+   * Where to send the browser.
+   * @throws MirrorError `UPSTREAM_*`
+   */
   begin(redirectUri: string): Promise<{ readonly url: URL; readonly pending: PendingSignIn }>
   /**
    * Redeems the code in the `query` that the browser returned with.

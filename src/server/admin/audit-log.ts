@@ -65,7 +65,10 @@ export class AuditLog {
     return audit
   }
 
-  /** Durable when it resolves. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Durable when it resolves.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   record(entry: AuditEntry): Promise<void> {
     return this.#enqueue(async () => {
       if (this.#lines >= MAX_LINES) await this.#trim()

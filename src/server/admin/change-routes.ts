@@ -136,7 +136,10 @@ function changedResult({ address, version, changes }: ErrorFields['ACCEPT_REQUIR
   return { address, version, outcome: 'changed', added: [], changes }
 }
 
-/** The scope of a path below `/packages`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+/**
+ * The scope of a path below `/packages`.
+ * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
+ */
 function packageScope(path: {
   origin: string
   namespace: string
@@ -153,7 +156,10 @@ function packageScope(path: {
   }
 }
 
-/** The scope of a path below `/modules`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+/**
+ * The scope of a path below `/modules`.
+ * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
+ */
 function moduleScope(path: {
   origin: string
   namespace: string

@@ -44,7 +44,10 @@ export class BucketIndexCache {
     store.records.writeListeners.add((key, state) => this.#index?.applyIfNewer(key, state))
   }
 
-  /** For exports and deletions: includes everything that was written before the call. @throws MirrorError `BUCKET_*` */
+  /**
+   * For exports and deletions: includes everything that was written before the call.
+   * @throws MirrorError `BUCKET_*`
+   */
   current(): Promise<TimestampedBucketIndex> {
     return this.#serial.run('update', async () => {
       const { bucket, waits } = this.#store
@@ -61,7 +64,10 @@ export class BucketIndexCache {
     })
   }
 
-  /** For listings. Only the first call waits for a large or unavailable bucket. @throws MirrorError `BUCKET_*` */
+  /**
+   * For listings. Only the first call waits for a large or unavailable bucket.
+   * @throws MirrorError `BUCKET_*`
+   */
   async recent(): Promise<TimestampedBucketIndex> {
     const { timing, waits } = this.#store
     const view = this.#view

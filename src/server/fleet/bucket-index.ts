@@ -71,7 +71,10 @@ export class BucketIndex {
     return { items: (items as IndexedItem[]).flatMap(rowsOf) as BucketListingRow<K>[], next }
   }
 
-  /** Lists the records, and reads those that have changed. Calls must not overlap. @throws MirrorError `BUCKET_*` */
+  /**
+   * Lists the records, and reads those that have changed. Calls must not overlap.
+   * @throws MirrorError `BUCKET_*`
+   */
   async update(signal: AbortSignal): Promise<void> {
     const { records } = this.#store
     if (this.#entries.size === 0) await this.#load()

@@ -31,7 +31,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
 
   async syncAndLookUp<T>(
     id: ReleaseId,
-    call: RequestContext,
+    context: RequestContext,
     lookUp: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>> {
     const { providerStore, store, sources } = this.#parts
@@ -52,7 +52,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
       if (wasRead || !isMirrorError(error)) throw error
       // The bucket is the last chance now, so it gets the rest of the time.
       const isShared = await store.waits
-        .withTimeout(call.deadline.remainingMs(), () => this.#pull(id))
+        .withTimeout(context.deadline.remainingMs(), () => this.#pull(id))
         .catch((failure: unknown) => Promise.reject(chooseOriginOrBucketError(error, failure)))
       if (!isShared) throw error
       return addValidityDeadline(until, await lookUp())
@@ -60,7 +60,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
     if (wasRead || (isFrozen && !needsBucket)) return addValidityDeadline(until, first)
     // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
     const late = await store.waits
-      .retryWithin(() => this.#pull(id), call.deadline.remainingMs())
+      .retryWithin(() => this.#pull(id), context.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
     if (!isBucketFailure(late)) return addValidityDeadline(until, late ? await lookUp() : first)
     this.#unread.set(name, true)

@@ -78,7 +78,10 @@ export class SharedGitBundleStore {
     }
   }
 
-  /** Replaces the bundle if it is missing or outdated; true if it did. @throws MirrorError `BUCKET_*`, `STORAGE_*` */
+  /**
+   * Replaces the bundle if it is missing or outdated; true if it did.
+   * @throws MirrorError `BUCKET_*`, `STORAGE_*`
+   */
   async publish(address: RepositoryAddress, options: BundleUploadOptions): Promise<boolean> {
     const publish = () => this.#serial.run(formatRepositoryAddress(address), () => this.#publish(address, options))
     return await this.#parts.space.use(address, publish)

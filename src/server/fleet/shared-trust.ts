@@ -47,7 +47,10 @@ export class SharedProviderTrust implements ChangeFeedFollower {
     })
   }
 
-  /** For a release that may have been accepted while the bucket was down. @throws MirrorError `SIGNATURE_REQUIRED` */
+  /**
+   * For a release that may have been accepted while the bucket was down.
+   * @throws MirrorError `SIGNATURE_REQUIRED`
+   */
   async assertAcceptable(address: ProviderAddress, release: ReleaseRecord): Promise<void> {
     if (!isUnsigned(release) || !(await this.#store.records.read(keyOf(address), SharedTrustSchema))) return
     const reason = 'it is not signed, but a replica has cached a signed version of this provider'

@@ -79,7 +79,10 @@ export class SharedUsageTracker {
     return rank()
   }
 
-  /** Adds this replica's new uses to the bucket. Makes no request if there are none. @throws MirrorError `BUCKET_*` */
+  /**
+   * Adds this replica's new uses to the bucket. Makes no request if there are none.
+   * @throws MirrorError `BUCKET_*`
+   */
   async flush(): Promise<void> {
     const shards = new Set([...this.#batches.keys(), ...this.#unsent.keys()])
     await Promise.all(Array.from(shards, (shard) => this.#serial.run(shard, () => this.#send(shard))))
@@ -96,7 +99,10 @@ export class SharedUsageTracker {
     }
   }
 
-  /** Reads the records that have changed. @throws MirrorError `BUCKET_*` */
+  /**
+   * Reads the records that have changed.
+   * @throws MirrorError `BUCKET_*`
+   */
   async load(): Promise<void> {
     const { records } = this.#store
     this.#loaded ??= new Map()

@@ -87,7 +87,10 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
     })
   }
 
-  /** Deletes the partial copies that a killed mirror left. @throws MirrorError `STORAGE_FAILED`; system errors */
+  /**
+   * Deletes the partial copies that a killed mirror left.
+   * @throws MirrorError `STORAGE_FAILED`; system errors
+   */
   async deleteAbandoned(): Promise<void> {
     const staging = join(this.#parts.directory.root, STAGING)
     await this.#assertInside([STAGING])

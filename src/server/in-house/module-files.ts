@@ -110,7 +110,10 @@ async function measureComplete(
   }
 }
 
-/** Waits if the last change is recent. @throws MirrorError `MODULE_INVALID` if the directory is still changing */
+/**
+ * Waits if the last change is recent.
+ * @throws MirrorError `MODULE_INVALID` if the directory is still changing
+ */
 async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<ModuleDirectoryListing> {
   // Listing can be slow, and may miss changes made after it began.
   const listedAt = Date.now()
@@ -129,7 +132,10 @@ async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<M
   return again
 }
 
-/** Both formats have a recognizable end. @throws MirrorError `MODULE_INVALID` */
+/**
+ * Both formats have a recognizable end.
+ * @throws MirrorError `MODULE_INVALID`
+ */
 async function assertCompleteArchive(
   { name, absolutePath, stats }: OriginDirectoryEntry,
   limits: ModuleSizeLimits,

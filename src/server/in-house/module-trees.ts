@@ -32,7 +32,10 @@ export interface ModuleDirectoryListing {
   readonly changedAt: number
 }
 
-/** Lists a module's directory without following links. @throws MirrorError `MODULE_INVALID`; system errors */
+/**
+ * Lists a module's directory without following links.
+ * @throws MirrorError `MODULE_INVALID`; system errors
+ */
 export async function listModuleDirectory(root: string, limits: ModuleSizeLimits): Promise<ModuleDirectoryListing> {
   const entries: FileOrLinkEntry<string>[] = []
   const directories = ['']
@@ -56,7 +59,10 @@ export async function listModuleDirectory(root: string, limits: ModuleSizeLimits
   return { entries, changedAt }
 }
 
-/** Opens a listed directory as a module. @throws MirrorError `MODULE_INVALID`; system errors */
+/**
+ * Opens a listed directory as a module.
+ * @throws MirrorError `MODULE_INVALID`; system errors
+ */
 export function openModuleDirectory(
   { entries }: ModuleDirectoryListing,
   limits: ModuleSizeLimits,

@@ -71,7 +71,10 @@ export interface InHouseOrigin {
   start(): Promise<void>
 }
 
-/** Reads the keys of an origin, and opens its directory for reading. @throws MirrorError `CONFIGURATION` */
+/**
+ * Reads the keys of an origin, and opens its directory for reading.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function openOriginDirectory(
   hostname: Hostname,
   {
@@ -131,7 +134,10 @@ export async function openOriginDirectory(
   }
 }
 
-/** Opens an in-house origin. Nothing runs until `start`. @throws MirrorError `CONFIGURATION` */
+/**
+ * Opens an in-house origin. Nothing runs until `start`.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function openInHouseOrigin(hostname: Hostname, parts: InHouseOriginParts): Promise<InHouseOrigin> {
   const { bucket, ownKey, limits, records, shutdown, log } = parts
   const directory = await openOriginDirectory(hostname, {

@@ -59,7 +59,10 @@ export async function readProviderReleases(
   return releases
 }
 
-/** The lines of a SHA256SUMS that belong to one version. @throws MirrorError `CHECKSUMS_INVALID` */
+/**
+ * The lines of a SHA256SUMS that belong to one version.
+ * @throws MirrorError `CHECKSUMS_INVALID`
+ */
 export function parseChecksumsForVersion(sums: Buffer, version: Version): Map<string, Sha256> {
   return new Map(
     [...parseSha256Sums(sums).entries].filter(([name]) => parseReleaseFileName(name)?.release?.version === version),

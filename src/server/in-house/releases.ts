@@ -49,7 +49,10 @@ export interface InHouseModuleRelease {
   readonly size?: number | undefined
   /** The error if the mirror is denied access. `isComplete` is then false, but the version stays listed. */
   readonly denied?: Error | undefined
-  /** The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
+  /**
+   * The caller disposes of the tree.
+   * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`
+   */
   open(signal: AbortSignal): Promise<ModuleFileTree>
 }
 

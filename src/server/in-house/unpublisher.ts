@@ -51,7 +51,10 @@ export class Unpublisher {
     this.#parts = parts
   }
 
-  /** What `unpublish` would delete. @throws MirrorError `ITEM_NOT_FOUND`, `REQUEST_INVALID` too */
+  /**
+   * What `unpublish` would delete.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `REQUEST_INVALID` too
+   */
   async preview(item: ItemVersion): Promise<Omit<UnpublishPreview, 'fetches' | 'recording'>> {
     const found = await this.#findAll(item)
     const cached = found.flatMap(({ cached }) => cached)

@@ -36,7 +36,10 @@ case $1 in *=*) set -- nice -n 0 "$@" ;; esac
 terramirror_run "$@"
 `
 
-/** The Node.js of this mirror, with its license. None except on Linux. @throws plain system errors */
+/**
+ * The Node.js of this mirror, with its license. None except on Linux.
+ * @throws plain system errors
+ */
 export async function listNodeRuntimeFiles(): Promise<TarInputFile[]> {
   if (process.platform !== 'linux') return []
   // Where install.sh has added glibc, `execPath` is a script that starts this file.

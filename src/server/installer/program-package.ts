@@ -26,8 +26,14 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
   const dependencies: Record<string, unknown> = {}
   for (const each of UNBUNDLED_PACKAGES) dependencies[each] = (await readManifest(findUnbundledPackage(each))).version
   const manifest = {
-    ...{ name, version, license, type: 'module', engines: { node: '>=24' } },
-    ...{ bin: { terramirror: 'dist/terramirror.js' }, dependencies, bundleDependencies: UNBUNDLED_PACKAGES },
+    name,
+    version,
+    license,
+    type: 'module',
+    engines: { node: '>=24' },
+    bin: { terramirror: 'dist/terramirror.js' },
+    dependencies,
+    bundleDependencies: UNBUNDLED_PACKAGES,
   }
   const files = [tarEntryFromText('package/package.json', `${JSON.stringify(manifest, null, 2)}\n`)]
   const add = async (prefix: string, directory: string, patterns: readonly string[]): Promise<void> => {

@@ -4,7 +4,10 @@ import type { TarInputFile } from '../../base/files/tar.ts'
 
 const READ_BYTES = 1024 * 1024
 
-/** The file at `path`, as the entry `name`. It is opened when its content is read. @throws plain system errors */
+/**
+ * The file at `path`, as the entry `name`. It is opened when its content is read.
+ * @throws plain system errors
+ */
 export async function tarEntryFromFile(name: string, path: string, mode = 0o644): Promise<TarInputFile> {
   const content = {
     [Symbol.asyncIterator]: () => createReadStream(path, { highWaterMark: READ_BYTES })[Symbol.asyncIterator](),

@@ -7,7 +7,7 @@ export interface FleetVersionSource<Address, Entry> {
   /** How long its results stay fresh. Milliseconds. */
   readonly freshForMs: number
   /** The cached versions that the origin's list lacks, because they are withdrawn or newer. Ignores bucket errors. */
-  unlisted(address: Address, listed: readonly { version: Version }[], call: RequestContext): Promise<Entry[]>
+  unlisted(address: Address, listed: readonly { version: Version }[], context: RequestContext): Promise<Entry[]>
   /**
    * All cached versions, for when the origin provides no list. If the bucket fails, `failure` is set, and the entries
    * are from its last complete listing. `hasOwn` means that this replica has cached a version itself.

@@ -5,7 +5,9 @@ import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ParentMirror } from '../upstream/parent-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 
-/** Where uncached content can come from. `server/startup/infrastructure.ts` decides this for each origin or git host. */
+/**
+ * Where uncached content can come from. `server/startup/infrastructure.ts` decides this for each origin or git host.
+ */
 export interface UpstreamAvailability {
   /** True if the origin itself must not be contacted. */
   isSealed(host: string): boolean

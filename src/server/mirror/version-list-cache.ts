@@ -112,8 +112,8 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
    * The list for an address, from the cache while it is fresh.
    * @throws MirrorError the cached 404; the origin's error or `UPSTREAM_TIMEOUT` if nothing is cached
    */
-  get(address: Address, call: RequestContext): Promise<CacheResult<List>> {
-    return this.#get(address, call, { fromMs: call.listedSince ?? 0, isEnough: () => true })
+  get(address: Address, context: RequestContext): Promise<CacheResult<List>> {
+    return this.#get(address, context, { fromMs: context.listedSince ?? 0, isEnough: () => true })
   }
 
   /**
@@ -121,13 +121,13 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
    * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; the cause of the outage if only a stale
    *   list lacks it; any error from `get`
    */
-  async getVersion(address: Address, version: Version, call: RequestContext): Promise<List['versions'][number]> {
+  async getVersion(address: Address, version: Version, context: RequestContext): Promise<List['versions'][number]> {
     const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
     const isEnough = (list: List): boolean => list.versions.some(isWanted)
-    let result = await this.#get(address, call, { fromMs: 0, isEnough })
+    let result = await this.#get(address, context, { fromMs: 0, isEnough })
     let listed = result.value.versions.find(isWanted)
     if (listed === undefined && result.outcome === 'hit') {
-      result = await this.#get(address, call, { fromMs: this.#getForcedRefreshCutoff(address), isEnough })
+      result = await this.#get(address, context, { fromMs: this.#getForcedRefreshCutoff(address), isEnough })
       listed = result.value.versions.find(isWanted)
     }
     if (listed !== undefined) return listed
@@ -143,8 +143,8 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
    * Fetches the origin's current list, or joins a running refresh. Never stale.
    * @throws MirrorError the origin's error; `UPSTREAM_TIMEOUT`
    */
-  async fetch(address: Address, call: RequestContext): Promise<List> {
-    return unwrapList((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, call))).value)
+  async fetch(address: Address, context: RequestContext): Promise<List> {
+    return unwrapList((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, context))).value)
   }
 
   /** The cached state of a list. Does not query the origin. */
@@ -165,7 +165,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
    */
   async #get(
     address: Address,
-    call: RequestContext,
+    context: RequestContext,
     { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
   ): Promise<CacheResult<List>> {
     const { now } = this.#parts
@@ -177,16 +177,16 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
     if (at < fromMs) times.freshForMs = 0
     if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = MISSING_VERSION_MS
-    const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, call))
+    const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, context))
     const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }
   }
 
-  #refresh(address: Address, call: RequestContext): RevalidationRequest<Entry<List>> {
+  #refresh(address: Address, context: RequestContext): RevalidationRequest<Entry<List>> {
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
     const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
-    return createRefreshRequest(call, target, (abandoned) =>
-      this.#fetchFromOrigin(address, { hops: call.hops, abandoned }),
+    return createRefreshRequest(context, target, (abandoned) =>
+      this.#fetchFromOrigin(address, { hops: context.hops, abandoned }),
     )
   }
 

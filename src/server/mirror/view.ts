@@ -33,13 +33,13 @@ export interface VisibilityFilter {
   readonly isEnforced: boolean
   list<Document>(
     item: ItemAddress,
-    call: RequestContext,
+    context: RequestContext,
     listing: FilterableVersionList<Document>,
   ): Promise<CacheResult<Document>>
   /** Runs `work` if the version is visible. Without `context`, no origin is queried for it. */
   version<T>(
     item: ItemVersion,
-    call: RequestContext | undefined,
+    context: RequestContext | undefined,
     work: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>>
   allowsRepository(address: RepositoryAddress): boolean
@@ -76,7 +76,10 @@ export function assertItemOriginServed(view: CallerView, item: ItemAddress): voi
   else assertProgramDownloadsEnabled(view, program)
 }
 
-/** A hidden repository fails like one that is not configured. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+/**
+ * A hidden repository fails like one that is not configured.
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`
+ */
 export function assertRepositoryVisible(view: CallerView, address: RepositoryAddress): void {
   if (view.filter?.allowsRepository(address) === false) throw repositoryNotServedError(address)
 }
@@ -94,11 +97,11 @@ export function repositoryNotServedError({ host, path }: RepositoryAddress): Mir
 export async function listVisibleVersions<Document>(
   view: CallerView,
   item: ItemAddress,
-  call: RequestContext,
+  context: RequestContext,
   listing: FilterableVersionList<Document>,
 ): Promise<CacheResult<Document>> {
   assertItemOriginServed(view, item)
-  return await (view.filter?.list(item, call, listing) ?? listing.get())
+  return await (view.filter?.list(item, context, listing) ?? listing.get())
 }
 
 /**
@@ -108,11 +111,11 @@ export async function listVisibleVersions<Document>(
 export async function runIfVisible<T>(
   view: CallerView,
   item: ItemVersion,
-  call: RequestContext | undefined,
+  context: RequestContext | undefined,
   work: () => Promise<CacheResult<T>>,
 ): Promise<CacheResult<T>> {
   assertItemOriginServed(view, item)
-  return await (view.filter?.version(item, call, work) ?? work())
+  return await (view.filter?.version(item, context, work) ?? work())
 }
 
 /**

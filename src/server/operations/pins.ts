@@ -146,7 +146,10 @@ export class PinSetOperations {
     await this.#change(name, (before) => ({ ...before, items: change(before?.items ?? []) }))
   }
 
-  /** Deletes a set, so that its items may be evicted. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  /**
+   * Deletes a set, so that its items may be evicted.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
+   */
   async delete(name: string): Promise<void> {
     if (!(await (this.#parts.fleet ?? this.#parts.sets).delete(name))) throw unknownSet(name)
   }

@@ -143,11 +143,11 @@ export class PolicyExplainer {
    */
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
-    const call = createInternalContext()
+    const context = createInternalContext()
     const views = [...this.#parts.views()]
     const evaluated = await Promise.all(
       views.map(async ([policy, { filter }]) => {
-        const all = filter === undefined ? [] : await findViolations(filter, name, call)
+        const all = filter === undefined ? [] : await findViolations(filter, name, context)
         const own = policy === undefined ? all : all.filter((each) => each.policy === `policies.${policy}`)
         const isOutside = policy !== undefined && own.some(({ rule }) => rule === 'providers' || rule === 'modules')
         return { policy, own, isOutside }
@@ -217,12 +217,16 @@ export class PolicyExplainer {
 }
 
 /** `name` is a full address, with or without a version. With `context`, the origin is queried for missing facts. */
-async function findViolations(filter: PolicyFilter, name: string, call?: RequestContext): Promise<PolicyViolation[]> {
+async function findViolations(
+  filter: PolicyFilter,
+  name: string,
+  context?: RequestContext,
+): Promise<PolicyViolation[]> {
   const [address = '', version] = name.split(' ')
   if (isRepositoryName(address)) return filter.evaluateRepository(parseRepositoryName(address))
   const item = parseFullItemAddress(address)
-  if (version !== undefined && call !== undefined)
-    await filter.fetchProvenance({ ...item, version: assertItemVersion(item.kind, version) }, call)
+  if (version !== undefined && context !== undefined)
+    await filter.fetchProvenance({ ...item, version: assertItemVersion(item.kind, version) }, context)
   const evaluated =
     version === undefined ? [] : (await filter.evaluateVersions(item, [assertItemVersion(item.kind, version)])).values()
   return [filter.evaluateAddress(item), ...evaluated].flat()

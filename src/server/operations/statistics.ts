@@ -40,7 +40,10 @@ export class StatisticsCollector {
     this.#parts = parts
   }
 
-  /** The current figures. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The current figures.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async read(): Promise<MirrorStatistics> {
     const { mode, startedAt, usage } = this.#parts
     const [traffic, { evictions, ...disk }, quarantine, copies] = await Promise.all([

@@ -12,7 +12,10 @@ import { createTlsTrustStore } from '../upstream/tls-trust-store.ts'
 /** Firewalls drop packets without a response, so a direct connection gets only this head start on the proxy. */
 const HEAD_START_MS = 300
 
-/** The bucket of a fleet, with the CAs and the proxy that lead to it. @throws MirrorError `CONFIGURATION` */
+/**
+ * The bucket of a fleet, with the CAs and the proxy that lead to it.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function resolveBucketLocation(
   shared: SharedBucketConfig,
   { proxy, noProxy = '', caFile, connectTimeout, allowLegacyTls }: Config['upstream'],
@@ -41,7 +44,10 @@ export async function resolveBucketLocation(
   return { ...shared, network: { dial, trust: () => roots.find('') } }
 }
 
-/** Tries `fallback` too if `preferred` fails or is slow. The first connection wins. @throws the error of `fallback` */
+/**
+ * Tries `fallback` too if `preferred` fails or is slow. The first connection wins.
+ * @throws the error of `fallback`
+ */
 export async function dialWithFallback(
   preferred: () => Promise<Socket>,
   fallback: () => Promise<Socket>,

@@ -22,7 +22,10 @@ import { openItemCache, openLocalStorage } from './storage.ts'
 /** What all use cases are built on: storage, the cache, and the connections to origins and to a fleet's bucket. */
 export type MirrorInfrastructure = Awaited<ReturnType<typeof openMirrorInfrastructure>>
 
-/** `opened` closes the result. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED` */
+/**
+ * `opened` closes the result.
+ * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
+ */
 export async function openMirrorInfrastructure(
   options: ServerOptions,
   shutdown: AbortSignal,

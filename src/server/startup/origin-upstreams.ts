@@ -75,7 +75,10 @@ export class OriginUpstreamPool implements AsyncDisposable {
     this.clients = clients
   }
 
-  /** Reads the CA files and the token file that the configuration names. @throws MirrorError `CONFIGURATION` */
+  /**
+   * Reads the CA files and the token file that the configuration names.
+   * @throws MirrorError `CONFIGURATION`
+   */
   static async create(parts: OriginUpstreamPoolParts): Promise<OriginUpstreamPool> {
     return new OriginUpstreamPool(parts, await OriginClientPool.create(parts))
   }

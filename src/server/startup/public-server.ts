@@ -29,7 +29,10 @@ interface PublicServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFail
   readonly identity: TlsIdentity | undefined
 }
 
-/** Serves clients. The caller closes the result. @throws MirrorError `CONFIGURATION` if the address cannot be used */
+/**
+ * Serves clients. The caller closes the result.
+ * @throws MirrorError `CONFIGURATION` if the address cannot be used
+ */
 export async function openPublicServer(mirror: AssembledMirror, options: PublicServerOptions): Promise<HttpListener> {
   const { config, providers, modules, moduleStore, git, fleet, access, metrics, view, instanceId, log } = mirror
   const { activity, wanted, lifecycle, identity, onHandshakeFailure } = options

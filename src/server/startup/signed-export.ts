@@ -30,7 +30,10 @@ interface EligibleSignature extends SignerCandidate {
   readonly signer: ExportSigner
 }
 
-/** Reads the entries of `trustedExportKeys`. Every entry must be readable. @throws MirrorError `CONFIGURATION` */
+/**
+ * Reads the entries of `trustedExportKeys`. Every entry must be readable.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readTrustedExportKeys(entries: readonly string[]): Promise<Key[]> {
   const keys = new Map<string, Key>()
   for (const [index, entry] of entries.entries()) {

@@ -46,7 +46,10 @@ export interface IncomingBlob extends AsyncDisposable {
   expect(bytes: number): Promise<void>
   /** @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   append(bytes: Uint8Array): Promise<void>
-  /** Discards all bytes and starts again. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Discards all bytes and starts again.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   restart(): Promise<void>
   /**
    * Returns a reader of all bytes since the last `restart`, including bytes appended later. `read` returns 0 if there
@@ -66,13 +69,22 @@ export interface IncomingBlob extends AsyncDisposable {
 
 /** Blobs by digest. `put` and `commit` are idempotent: equal bytes are one blob. */
 export interface BlobStore {
-  /** Starts a new blob. The caller disposes of it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Starts a new blob. The caller disposes of it.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   create(): Promise<IncomingBlob>
-  /** Stores a small blob in one call. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Stores a small blob in one call.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   put(bytes: Uint8Array): Promise<BlobStat>
   /** @throws MirrorError `STORAGE_FAILED` */
   stat(digest: string): Promise<BlobStat | undefined>
-  /** Undefined if there is none. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Undefined if there is none.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   open(digest: string): Promise<OpenBlob | undefined>
   /**
    * Reads and verifies a small blob, such as checksums or a signature. Undefined if it is missing or damaged.
@@ -84,7 +96,10 @@ export interface BlobStore {
    * disposed of, and must not be changed.
    */
   localFile(digest: string): Promise<(AsyncDisposable & { readonly path: string }) | undefined>
-  /** Moves a damaged blob to the quarantine. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Moves a damaged blob to the quarantine.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   quarantine(digest: string): Promise<void>
   /**
    * Deletes a blob, if it exists. Only `BlobHoldTracker` calls it.
@@ -95,7 +110,10 @@ export interface BlobStore {
   list(prefix?: string): AsyncIterable<BlobStat>
 }
 
-/** Unlike `stat`, this also notices damage that left the size unchanged. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Unlike `stat`, this also notices damage that left the size unchanged.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export async function isBlobIntact(blobs: Pick<BlobStore, 'open'>, digest: string): Promise<boolean> {
   await using blob = await blobs.open(digest)
   return blob !== undefined

@@ -14,7 +14,10 @@ export function assertRecordName(name: string): void {
   })
 }
 
-/** Asserts that a record key has at least one name, and only valid ones. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Asserts that a record key has at least one name, and only valid ones.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export function assertRecordKey(key: readonly string[]): void {
   if (key.length === 0) assertRecordName('')
   for (const name of key) assertRecordName(name)

@@ -20,7 +20,10 @@ export interface RecordStore {
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
   put(key: RecordKey, document: unknown): Promise<void>
-  /** Deletes a document, if it exists. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes a document, if it exists.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   delete(key: RecordKey): Promise<void>
   /** The sorted names directly below a path that lead to a record, at `[...prefix, name]` or deeper. */
   children(prefix: RecordKey): Promise<string[]>

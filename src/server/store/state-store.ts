@@ -11,13 +11,22 @@ export interface InstanceStateStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   journal(name: string): Promise<Journal>
-  /** The names of all journals that have entries, sorted. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The names of all journals that have entries, sorted.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   journals(): Promise<string[]>
-  /** Deletes a journal, if it exists. It must not be open. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes a journal, if it exists. It must not be open.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   deleteJournal(name: string): Promise<void>
 }
 
-/** Asserts that `name` is a valid journal name. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Asserts that `name` is a valid journal name.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export function assertJournalName(name: string): void {
   if (isJournalName(name)) return
   const reason = 'the name of a journal has up to 100 characters of a-z0-9._-'

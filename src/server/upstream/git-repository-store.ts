@@ -188,7 +188,10 @@ export interface GitRepositoryStore {
     signal: AbortSignal,
   ): Promise<GitRefLookupResult | undefined>
 
-  /** Opens the files of a commit. @throws MirrorError `MODULE_INVALID` */
+  /**
+   * Opens the files of a commit.
+   * @throws MirrorError `MODULE_INVALID`
+   */
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree>
 
   /** True if all packs match their checksums, and no object of a branch or tag is missing. */

@@ -3,7 +3,10 @@ import type { UpstreamRequest } from './provider-upstream.ts'
 /** What a sidecar needs from its parent, besides the protocols of an origin. */
 export interface ParentMirror {
   readonly host: string
-  /** Fetches a path below the parent's URL. @throws MirrorError for any status but 200 */
+  /**
+   * Fetches a path below the parent's URL.
+   * @throws MirrorError for any status but 200
+   */
   get(path: string, request: UpstreamRequest): Promise<Buffer>
   /**
    * Like `get`, but only to learn why something is missing. Resolves during an outage too.

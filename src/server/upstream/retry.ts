@@ -34,7 +34,10 @@ export class RequestRetrier {
     this.#options = options
   }
 
-  /** Repeats `attempt` until it succeeds or a limit is reached. @throws MirrorError of the last attempt */
+  /**
+   * Repeats `attempt` until it succeeds or a limit is reached.
+   * @throws MirrorError of the last attempt
+   */
   async run<T>(attempt: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
@@ -46,7 +49,10 @@ export class RequestRetrier {
     }
   }
 
-  /** Waits before the next attempt. @throws MirrorError if no further attempt is allowed */
+  /**
+   * Waits before the next attempt.
+   * @throws MirrorError if no further attempt is allowed
+   */
   async pause(failed: AttemptFailed): Promise<void> {
     const { url, signal, retries, persistMs = 0, maxWaitMs, observer, log, random } = this.#options
     const { failure, reason, retryAfterMs = 0 } = failed

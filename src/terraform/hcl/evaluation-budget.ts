@@ -7,7 +7,10 @@ const CHARACTERS_PER_STEP = 64
 /** Evaluation is synchronous, so nested calls can share one budget. Undefined between evaluations. */
 let stepsLeft: number | undefined
 
-/** Counts `work` and its result as a step of the current evaluation, or begins one. @throws NotConstant */
+/**
+ * Counts `work` and its result as a step of the current evaluation, or begins one.
+ * @throws NotConstant
+ */
 export function withEvaluationBudget<T>(work: () => T): T {
   const isOutermost = stepsLeft === undefined
   try {

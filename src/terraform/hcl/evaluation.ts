@@ -72,7 +72,10 @@ export function createLazyHclObject(
   return new Map(Array.from(members, ([name, { value }]) => [name, lazyMember(value, scope)]))
 }
 
-/** Follows references to the expression that defines their value, without evaluating that. @throws NotConstant */
+/**
+ * Follows references to the expression that defines their value, without evaluating that.
+ * @throws NotConstant
+ */
 export function findDefiningExpression({ expression, scope }: ScopedExpression): ScopedExpression {
   const member = tryEvaluate(() => {
     if (isExpressionKind(expression, 'name')) return scope.names.get(expression.name)
@@ -85,7 +88,10 @@ export function findDefiningExpression({ expression, scope }: ScopedExpression):
   return found === undefined ? { expression, scope } : withEvaluationBudget(() => findDefiningExpression(found))
 }
 
-/** The scope of each element that a `for` expression keeps. @throws NotConstant */
+/**
+ * The scope of each element that a `for` expression keeps.
+ * @throws NotConstant
+ */
 export function createForLoopScopes(
   { keyName, valueName, collection, filter = true }: ForExpression,
   scope: EvaluationScope,

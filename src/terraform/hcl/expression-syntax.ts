@@ -22,17 +22,26 @@ export function readHclExpression(cursor: HclCursor): HclExpression {
   return { kind: 'condition', test, yes, no: readHclExpression(cursor) }
 }
 
-/** Reads a string whose opening quote was consumed. @throws FileFault */
+/**
+ * Reads a string whose opening quote was consumed.
+ * @throws FileFault
+ */
 export function readQuotedString(cursor: HclCursor): HclExpression {
   return new HclTemplateReader(cursor, GRAMMAR, { end: 'quote' }).read()
 }
 
-/** Parses a template without quotes, as in the strings of the JSON syntax. @throws FileFault */
+/**
+ * Parses a template without quotes, as in the strings of the JSON syntax.
+ * @throws FileFault
+ */
 export function parseHclTemplate(text: string): HclExpression {
   return new HclTemplateReader(new HclCursor(text), GRAMMAR, { end: 'text' }).read()
 }
 
-/** Parses a text that is one expression. @throws FileFault */
+/**
+ * Parses a text that is one expression.
+ * @throws FileFault
+ */
 export function parseHclExpression(text: string): HclExpression {
   const cursor = new HclCursor(text)
   const expression = parseWithinLimits(text, () => cursor.nested(true, () => readHclExpression(cursor)))

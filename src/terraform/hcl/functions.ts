@@ -109,7 +109,10 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   },
 }
 
-/** Checks the length first: a few lines of HCL can describe gigabytes. @throws NotConstant */
+/**
+ * Checks the length first: a few lines of HCL can describe gigabytes.
+ * @throws NotConstant
+ */
 export function joinWithinLengthLimit(texts: readonly string[], separator = ''): string {
   const length = texts.reduce((sum, text) => sum + text.length + separator.length, 0)
   if (length > MAX_HCL_FILE_LENGTH) throw new NotConstant('its value is too large')

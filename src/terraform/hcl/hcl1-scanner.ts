@@ -20,7 +20,15 @@ const BROKEN_HEREDOC = /<(?:<-?[\p{L}\p{Nd}_]*)?./suy
 const HEX = String.raw`x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8}`
 const ESCAPE = new RegExp(String.raw`\\(?:(?<plain>[abfnrtv\\"])|(?<octal>[0-7]{3})|(?<hex>${HEX}))`, 'y')
 const PLAIN: Readonly<Record<string, string>> = {
-  ...{ a: '\x07', b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v', '\\': '\\', '"': '"' },
+  a: '\x07',
+  b: '\b',
+  f: '\f',
+  n: '\n',
+  r: '\r',
+  t: '\t',
+  v: '\v',
+  '\\': '\\',
+  '"': '"',
 }
 
 /** Splits a file into tokens as clients do, in the native syntax or in JSON. */

@@ -43,7 +43,10 @@ export interface Hcl1MapEntry extends StringWithLine {
   readonly value: Hcl1Value
 }
 
-/** The entries of a map, each by its label. @throws FileFault */
+/**
+ * The entries of a map, each by its label.
+ * @throws FileFault
+ */
 export function readHcl1Map(object: Hcl1Object, name: string): Hcl1MapEntry[] {
   return itemsNamed(object, name).flatMap((item) => {
     if (item.keys.length > 1) return [toEntry({ ...item, keys: item.keys.slice(1) })]

@@ -14,7 +14,10 @@ import {
 } from './value.ts'
 import { VariableTypeConstraint } from './variable-types.ts'
 
-/** The value that the caller gives a variable; undefined if it gives none. @throws NotConstant */
+/**
+ * The value that the caller gives a variable; undefined if it gives none.
+ * @throws NotConstant
+ */
 export type InputVariableLookup = (name: string) => HclValue | undefined
 
 /** Like `InputVariableLookup`. A root module also gets values as text, which is parsed by the variable's type. */

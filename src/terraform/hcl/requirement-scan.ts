@@ -145,7 +145,10 @@ export function parseOrReport<T>(file: SourceDirectory, scan: RequirementScan, p
   }
 }
 
-/** Evaluates an argument that is a string. Undefined if it is not set, or null. @throws NotConstant */
+/**
+ * Evaluates an argument that is a string. Undefined if it is not set, or null.
+ * @throws NotConstant
+ */
 export function evaluateStringArgument(
   item: ExpressionWithLine | undefined,
   scope: EvaluationScope,

@@ -15,7 +15,10 @@ export interface SourceFileSystem {
   list(directory: string): Promise<readonly string[] | undefined>
   /** Undefined if the file is missing or unreadable. A package can only read from directories that were listed. */
   read(path: string): string | undefined
-  /** The syntax of a file that has no text of its own, because it is generated. @throws FileFault */
+  /**
+   * The syntax of a file that has no text of its own, because it is generated.
+   * @throws FileFault
+   */
   syntax?(path: string): HclBody | undefined
   /** The values of a variable file, for implementations that track which values are used. */
   variables?(path: string): HclObjectValue | undefined
@@ -66,7 +69,10 @@ export class SourceTree {
     return this.#parsed.get(key) as T
   }
 
-  /** Counts syntax that stays in memory with this tree, and returns it. @throws UnreadableFile if it does not fit */
+  /**
+   * Counts syntax that stays in memory with this tree, and returns it.
+   * @throws UnreadableFile if it does not fit
+   */
   retain<T extends object>(syntax: T): T {
     const nodes = this.#retainedNodes + countNodes(syntax)
     if (nodes > MAX_RETAINED_NODES)
@@ -76,7 +82,10 @@ export class SourceTree {
     return syntax
   }
 
-  /** Parses a file in the syntax that its name implies. @throws FileFault */
+  /**
+   * Parses a file in the syntax that its name implies.
+   * @throws FileFault
+   */
   parse(path: string, schema: HclJsonBlockSchema): HclBody {
     const syntax = this.files.syntax?.(path)
     if (syntax !== undefined) return syntax
@@ -138,7 +147,10 @@ function countNodes(root: object): number {
 /** A file cannot be read here, which says nothing about its validity. */
 export class UnreadableFile extends FileFault {}
 
-/** Parses a text in the syntax that the name of its file implies. @throws FileFault */
+/**
+ * Parses a text in the syntax that the name of its file implies.
+ * @throws FileFault
+ */
 export function parseHclOrJson(name: string, text: string, schema: HclJsonBlockSchema): HclBody {
   return name.endsWith('.json') ? parseHclJson(text, schema) : parseHcl(text)
 }

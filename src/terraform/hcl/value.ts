@@ -59,7 +59,10 @@ export function jsonToHclValue(data: unknown): HclValue {
   return new Map(Object.entries(data).map(([name, member]) => [name, () => jsonToHclValue(member)]))
 }
 
-/** The value of a member; null if it is not set. @throws NotConstant */
+/**
+ * The value of a member; null if it is not set.
+ * @throws NotConstant
+ */
 export function getMemberOrNull(object: HclValue, name: string): HclValue {
   return object === null ? null : (asHclObject(object).get(name)?.() ?? null)
 }
@@ -69,7 +72,10 @@ export function isHclObject(value: HclValue | undefined): value is HclObjectValu
   return value instanceof Map
 }
 
-/** Numbers and booleans are converted, as clients do. @throws EvaluationError */
+/**
+ * Numbers and booleans are converted, as clients do.
+ * @throws EvaluationError
+ */
 export function asHclString(value: HclValue | undefined): string {
   if (typeof value === 'object' || value === undefined) throw new EvaluationError('a string is required')
   return String(value)

@@ -33,7 +33,10 @@ export class AutoLoadedTfvars {
     this.#paths = inOrder.sort((a, b) => isAuto(a) - isAuto(b)).map((name) => joinSourcePath(directory.path, name))
   }
 
-  /** The variables that the files set. @throws NotConstant */
+  /**
+   * The variables that the files set.
+   * @throws NotConstant
+   */
   names(): string[] {
     const items = this.#parse()
     if (items instanceof NotConstant) throw items

@@ -1,7 +1,10 @@
 export interface ModuleFile {
   readonly size: number
   readonly executable: boolean
-  /** The contents, `size` bytes. Can be read several times while the tree is open. @throws MirrorError */
+  /**
+   * The contents, `size` bytes. Can be read several times while the tree is open.
+   * @throws MirrorError
+   */
   read(): AsyncIterable<Uint8Array>
 }
 

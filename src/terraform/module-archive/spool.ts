@@ -32,7 +32,10 @@ export class UnpackSpoolFile {
     this.#packedBytes = packedBytes
   }
 
-  /** Appends one file. @throws MirrorError `MODULE_INVALID` beyond the limits */
+  /**
+   * Appends one file.
+   * @throws MirrorError `MODULE_INVALID` beyond the limits
+   */
   async add(content: AsyncIterable<Uint8Array>): Promise<SpoolFileOffset & { size: number }> {
     const offset = this.#size
     for await (const bytes of content) {

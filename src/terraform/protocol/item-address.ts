@@ -70,7 +70,10 @@ export function detectItemKind(name: string): ItemKind | undefined {
   return ITEM_KINDS.find((kind) => ITEM_ADDRESS_SYNTAX[kind].segments.length === length)
 }
 
-/** The inverse of `formatItemAddress`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+/**
+ * The inverse of `formatItemAddress`.
+ * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
+ */
 export function parseFullItemAddress(text: string): ItemAddress {
   const parseAs = <K extends ItemKind>(kind: K): ItemAddress<K> => ({
     kind,
@@ -80,7 +83,10 @@ export function parseFullItemAddress(text: string): ItemAddress {
   return parseAs(detectItemKind(text) ?? 'provider')
 }
 
-/** Parses text that must be a version of this kind. @throws MirrorError `INVALID_ADDRESS` */
+/**
+ * Parses text that must be a version of this kind.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
 export function assertItemVersion(kind: ItemKind, text: string): Version {
   return ITEM_ADDRESS_SYNTAX[kind].parseVersion(text) ?? throwInvalidVersion(text)
 }

@@ -18,7 +18,10 @@ export function parseSha256(text: string): Sha256 | undefined {
   return HEX.test(text) ? (text.toLowerCase() as Sha256) : undefined
 }
 
-/** As `parseSha256`, for text that must be a digest. @throws MirrorError `INVALID_ADDRESS` */
+/**
+ * As `parseSha256`, for text that must be a digest.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
 export function assertSha256(text: string): Sha256 {
   const digest = parseSha256(text)
   if (digest !== undefined) return digest

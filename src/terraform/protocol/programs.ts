@@ -124,7 +124,10 @@ export function partialVersionToConstraint(text: string): string {
   return text.replace(/^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/, '~> $1.0')
 }
 
-/** Parses an exact version, a series, a range or `latest`. @throws MirrorError `CONSTRAINT_INVALID` */
+/**
+ * Parses an exact version, a series, a range or `latest`.
+ * @throws MirrorError `CONSTRAINT_INVALID`
+ */
 export function parseProgramConstraint(text: string): VersionConstraint {
   return text === 'latest'
     ? ANY_VERSION

@@ -28,7 +28,10 @@ const AZURE_SSH_PATH = /^v3\/([^/]+)\/([^/]+)\/([^/]+)$/
 /** What patterns of repositories look like: `acme/net`, `acme/terraform-*`, `acme/Cloud Platform/**`. */
 export const REPOSITORY_GLOB_SYNTAX = /^(?![/ ]|.*(?:\/[/ ]| \/))[\p{L}\p{M}\p{N} ._~!&'()+,=@%*/-]+(?<![/ ])$/u
 
-/** Parses a host and a path, which may be percent-encoded. @throws MirrorError `INVALID_ADDRESS` */
+/**
+ * Parses a host and a path, which may be percent-encoded.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
 export function parseRepositoryAddress(host: string, path: string): RepositoryAddress {
   if (!HOST.test(host)) throw invalid(host, 'expected the name of a host')
   const name = host.toLowerCase()
@@ -108,7 +111,10 @@ export function isRepositoryName(text: string): boolean {
   return text.startsWith('git::')
 }
 
-/** Parses the name of a repository, or any `git::` source that leads to it. @throws MirrorError `INVALID_ADDRESS` */
+/**
+ * Parses the name of a repository, or any `git::` source that leads to it.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
 export function parseRepositoryName(text: string): RepositoryAddress {
   const call = isRepositoryName(text) ? parseRepositoryModuleCall(text) : undefined
   if (call === undefined) throw invalid(text, 'expected git::https://HOST/OWNER/NAME')

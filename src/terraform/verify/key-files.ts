@@ -6,12 +6,18 @@ import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import type { SigningKey } from '../protocol/unverified-release.ts'
 import { readSigningKeys } from './signing-keys.ts'
 
-/** Reads the publishers' public keys. `key` names the setting. @throws MirrorError `CONFIGURATION` */
+/**
+ * Reads the publishers' public keys. `key` names the setting.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readPublisherKeys(file: string, key: string): Promise<SigningKey[]> {
   return (await parsePublicKeys(await readKeyFile(file, key), file, key)).map(toRegistrySigningKey)
 }
 
-/** Returns at least one key. `source` says where the text is from. @throws MirrorError `CONFIGURATION` */
+/**
+ * Returns at least one key. `source` says where the text is from.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function parsePublicKeys(asciiArmor: string, source: string, key: string): Promise<readonly Key[]> {
   const { readable, unreadable } = await readSigningKeys([{ asciiArmor, document: {} }])
   if (unreadable.length === 0) return readable
@@ -25,7 +31,10 @@ export function toRegistrySigningKey(key: Key): SigningKey {
   return { asciiArmor, document: { key_id: key.getKeyID().toHex().toUpperCase(), ascii_armor: asciiArmor } }
 }
 
-/** The text of an armored or binary key file. `key` names the setting or option. @throws MirrorError `CONFIGURATION` */
+/**
+ * The text of an armored or binary key file. `key` names the setting or option.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readKeyFile(file: string, key: string): Promise<string> {
   const bytes = await readFile(file).catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${getErrnoCode(error)})`, { key }, error)

@@ -33,7 +33,8 @@ export async function findSignatureFiles(path: string): Promise<string[]> {
 
 /**
  * Joins the signatures of all files into one binary signature, so that a stale file, or one from another tool, does not
- * hide a good one. Undefined without files. @throws MirrorError `EXPORT_UNVERIFIED` if none of them has a signature
+ * hide a good one. Undefined without files.
+ * @throws MirrorError `EXPORT_UNVERIFIED` if none of them has a signature
  */
 export async function readSignatureFiles(files: readonly string[]): Promise<Uint8Array | undefined> {
   const results = await Promise.allSettled(files.map(readSignatureFile))
@@ -55,7 +56,10 @@ async function readSignatureFile(file: string): Promise<Uint8Array> {
   return packets.write()
 }
 
-/** Reads at least one detached signature: binary, armored or in base64. @throws MirrorError `EXPORT_UNVERIFIED` */
+/**
+ * Reads at least one detached signature: binary, armored or in base64.
+ * @throws MirrorError `EXPORT_UNVERIFIED`
+ */
 export async function parseDetachedSignatures(file: Uint8Array, name: string): Promise<SignaturePacket[]> {
   const { openpgp, config } = await loadOpenPgp()
   const given = decodeWithGuessedEncoding(Buffer.from(file))

@@ -15,7 +15,10 @@ export interface StreamSigner {
   finish(): Promise<string>
 }
 
-/** `keyId` names the primary key or a subkey, which must be decrypted. @throws Error if it cannot sign */
+/**
+ * `keyId` names the primary key or a subkey, which must be decrypted.
+ * @throws Error if it cannot sign
+ */
 export async function createStreamSigner(key: PrivateKey, keyId: KeyID): Promise<StreamSigner> {
   const { openpgp } = await loadOpenPgp()
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>()
@@ -36,7 +39,8 @@ export async function createStreamSigner(key: PrivateKey, keyId: KeyID): Promise
 }
 
 /**
- * Undefined if the candidate's key made its signature over `data`, and otherwise the reason. @throws what `data` throws
+ * Undefined if the candidate's key made its signature over `data`, and otherwise the reason.
+ * @throws what `data` throws
  */
 export async function findSignatureMismatch(
   data: AsyncIterable<Uint8Array>,

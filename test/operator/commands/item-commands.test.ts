@@ -349,7 +349,9 @@ describe('terramirror explain', () => {
     const { authentication } = samplePackage()
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
     api.respondWith('GET explain', ExplainResult, {
-      ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
+      address: 'registry.terraform.io/hashicorp/aws',
+      version: '5.100.0',
+      summary: 'It is served.',
       findings: platforms.flatMap((name) => [
         {
           about: `platform ${name}`,
@@ -376,7 +378,9 @@ describe('terramirror explain', () => {
   test('prints one line per platform if an older mirror omits the "part" field', async () => {
     const abouts = ['archive linux_amd64', 'archive linux_arm64']
     api.respondWith('GET explain', ExplainResult, {
-      ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
+      address: 'registry.terraform.io/hashicorp/aws',
+      version: '5.100.0',
+      summary: 'It is served.',
       findings: abouts.map((about) => ({ about, verdict: 'missing' as const, text: 'Not cached.' })),
     })
     const { stdout } = await run('explain', 'hashicorp/aws', '5.100.0')

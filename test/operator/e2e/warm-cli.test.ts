@@ -139,8 +139,13 @@ async function buildRequest(): Promise<WarmJobRequest> {
   await using temp = await mkdtempDisposable(join(tmpdir(), 'test-warm-'))
   await write(temp.path)
   return await buildWarmRequest({
-    ...{ args: [temp.path], module: [], lockFile: [], fromFile: [] },
-    ...{ platform: [CURRENT_PLATFORM], followModules: true, dryRun: false },
+    args: [temp.path],
+    module: [],
+    lockFile: [],
+    fromFile: [],
+    platform: [CURRENT_PLATFORM],
+    followModules: true,
+    dryRun: false,
   })
 }
 

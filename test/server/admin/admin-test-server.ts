@@ -64,8 +64,11 @@ export async function startAdminTestServer(
   const parts = { ...createStubAdminOperations(), ...operations }
   const metrics = new Metrics({ origins: [], perProvider: false })
   const app = createAdminApp({
-    ...{ ...parts, audit, version: '1.2.3' },
-    ...{ observer: metrics.admin, stopping: stopping.signal },
+    ...parts,
+    audit,
+    version: '1.2.3',
+    observer: metrics.admin,
+    stopping: stopping.signal,
   })
   const operators = new OperatorAuthenticator({ token: TEST_ADMIN_TOKEN, name: 'admin.token' }, Date.now)
   const listener = await openHttpListener({

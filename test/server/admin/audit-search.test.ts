@@ -17,12 +17,27 @@ const PIN = { who: 'admin-token', client: '127.0.0.1', action: 'pin', target: 'b
 const LINES = [
   { ...PIN, at: '2026-03-01T00:00:00.000Z', requestId: 'pin' },
   {
-    ...{ at: '2026-03-01T23:59:59.999Z', who: null, action: 'authenticate', target: '', result: 'refused' },
-    ...{ code: 'UNAUTHORIZED', client: '10.0.0.9', requestId: 'guess', attempts: 7 },
+    at: '2026-03-01T23:59:59.999Z',
+    who: null,
+    action: 'authenticate',
+    target: '',
+    result: 'refused',
+    code: 'UNAUTHORIZED',
+    client: '10.0.0.9',
+    requestId: 'guess',
+    attempts: 7,
   },
   {
-    ...{ at: '2026-03-02T00:00:00.000Z', who: XSS_PAYLOAD, identity: 'staff', subject: 'u-17', client: 'socket' },
-    ...{ action: 'purgeModule', target: 'a.example/acme/net/aws', result: 'failed', code: 'X', requestId: 'purge' },
+    at: '2026-03-02T00:00:00.000Z',
+    who: XSS_PAYLOAD,
+    identity: 'staff',
+    subject: 'u-17',
+    client: 'socket',
+    action: 'purgeModule',
+    target: 'a.example/acme/net/aws',
+    result: 'failed',
+    code: 'X',
+    requestId: 'purge',
   },
   {
     ...PIN,
@@ -35,8 +50,12 @@ const LINES = [
   },
 ]
 const BUSY = Array.from({ length: 520 }, (_, index) => ({
-  ...{ ...PIN, who: 'robot', action: 'unpin' },
-  ...{ at: '2026-04-01T00:00:00.000Z', target: `set-${index}`, requestId: `busy-${index}` },
+  ...PIN,
+  who: 'robot',
+  action: 'unpin',
+  at: '2026-04-01T00:00:00.000Z',
+  target: `set-${index}`,
+  requestId: `busy-${index}`,
 }))
 
 const opened = new AsyncDisposableStack()

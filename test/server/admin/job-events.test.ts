@@ -134,7 +134,10 @@ test('ends the event stream cleanly when the mirror stops', async () => {
 
 test('a HEAD request leaves no event stream open', async () => {
   const outgoing = request({
-    ...{ port: server.port, path: PATH, method: 'HEAD', agent: false },
+    port: server.port,
+    path: PATH,
+    method: 'HEAD',
+    agent: false,
     headers: { authorization: `Bearer ${TEST_ADMIN_TOKEN}` },
   })
   outgoing.end()

@@ -70,7 +70,10 @@ export class ChaosMirrorProcess implements AsyncDisposable {
     return this.#log
   }
 
-  /** Starts the process. @throws Error with the log if it does not come up */
+  /**
+   * Starts the process.
+   * @throws Error with the log if it does not come up
+   */
   async start({ sealed = false, aheadMs }: { sealed?: boolean; aheadMs: number }): Promise<void> {
     const configFile = join(this.directory, 'config.yaml')
     await writeFile(configFile, stringify(this.#config(sealed)))

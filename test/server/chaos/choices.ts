@@ -56,7 +56,10 @@ export function pickRandomPlatform({ random }: ChaosRun, version: OriginVersionM
   return platforms.length > 0 && random.chance(0.93) ? random.pick(platforms) : random.pick(CHAOS_PLATFORMS)
 }
 
-/** A provider that was published at some time. @throws Error if there is none yet */
+/**
+ * A provider that was published at some time.
+ * @throws Error if there is none yet
+ */
 export function pickPublishedProvider({ random, world }: ChaosRun): OriginProviderModel {
   return random.pick(world.providers)
 }

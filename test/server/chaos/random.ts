@@ -6,9 +6,15 @@ export interface SeededRandom {
   int(min: number, max: number): number
   /** True with this probability. */
   chance(probability: number): boolean
-  /** One of these. @throws Error if there is none */
+  /**
+   * One of these.
+   * @throws Error if there is none
+   */
   pick<T>(items: readonly T[]): T
-  /** One of these, the last ones more often than the first. @throws Error if there is none */
+  /**
+   * One of these, the last ones more often than the first.
+   * @throws Error if there is none
+   */
   pickLate<T>(items: readonly T[]): T
   /** One of the keys, each as often as its weight says. */
   weighted<K extends string>(weights: Readonly<Record<K, number>>): K

@@ -14,7 +14,10 @@ export interface VersionJsonArchiveEntry {
   readonly h1: readonly string[]
 }
 
-/** Reads an entry: a link and hashes, `zh:` first. @throws Violation */
+/**
+ * Reads an entry: a link and hashes, `zh:` first.
+ * @throws Violation
+ */
 export function parseArchiveEntry(platform: string, entry: unknown): VersionJsonArchiveEntry {
   if (!isPlainObject(entry) || typeof entry.url !== 'string' || !Array.isArray(entry.hashes)) {
     throw new Violation(`the entry of ${platform} is ${JSON.stringify(entry)}`)

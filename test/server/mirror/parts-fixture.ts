@@ -197,20 +197,24 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
   }
   const providers = new ProviderService(entry)
   return {
-    ...{
-      upstream,
-      clock,
-      records,
-      blobs,
-      inventory,
-      providerStore,
-      providerLists,
-      releases,
-      archives,
-      hashes,
-      providers,
-    },
-    ...{ holds, replacement, shutdown: controller, log, lines, observed, used },
+    upstream,
+    clock,
+    records,
+    blobs,
+    inventory,
+    providerStore,
+    providerLists,
+    releases,
+    archives,
+    hashes,
+    providers,
+    holds,
+    replacement,
+    shutdown: controller,
+    log,
+    lines,
+    observed,
+    used,
   }
 }
 

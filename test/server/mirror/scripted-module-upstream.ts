@@ -137,7 +137,14 @@ export function createModuleTestParts(
   const recorder = new ModuleRecorder({ ...single, moduleStore, holds, blobs, now, log })
   const fetches = new ModuleFetcher({
     ...single,
-    ...{ moduleStore, lists, recorder, upstreamFor, shutdown, observer, now, log },
+    moduleStore,
+    lists,
+    recorder,
+    upstreamFor,
+    shutdown,
+    observer,
+    now,
+    log,
     ...(filesMs === undefined ? {} : { filesMs }),
   })
   const used: string[] = []
@@ -153,7 +160,19 @@ export function createModuleTestParts(
   })
   const modules = new ModuleService({ ...single, lists, archives, usage })
   return {
-    ...{ used, upstream, clock, blobs, holds, records, inventory },
-    ...{ moduleStore, lists, recorder, archives, modules, lines, observed },
+    used,
+    upstream,
+    clock,
+    blobs,
+    holds,
+    records,
+    inventory,
+    moduleStore,
+    lists,
+    recorder,
+    archives,
+    modules,
+    lines,
+    observed,
   }
 }

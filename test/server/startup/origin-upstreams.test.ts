@@ -234,7 +234,8 @@ describe('caFile settings', () => {
     async ({ key, settings }) => {
       const file = join(directory, 'missing.pem')
       expect(await captureRejection(create(await configOf(settings(file))))).toMatchObject({
-        ...{ code: 'CONFIGURATION', fields: { key } },
+        code: 'CONFIGURATION',
+        fields: { key },
         message: `${key}: ${file} cannot be read (ENOENT)`,
       })
     },
@@ -246,7 +247,8 @@ describe('caFile settings', () => {
       const file = join(directory, 'key.pem')
       await writeFile(file, '-----BEGIN PRIVATE KEY-----\n')
       expect(await captureRejection(create(await configOf(settings(file))))).toMatchObject({
-        ...{ code: 'CONFIGURATION', fields: { key } },
+        code: 'CONFIGURATION',
+        fields: { key },
         message: `${key}: ${file} contains no PEM certificate`,
       })
     },

@@ -97,7 +97,8 @@ describe('startServer', () => {
     const settings = { dataDir: './other', stateDir: './data/state', admin: 'off' }
     const first = await start({ admin: 'off' })
     expect(await captureRejection(start(settings))).toMatchObject({
-      ...{ code: 'CONFIGURATION', fields: { key: 'stateDir' } },
+      code: 'CONFIGURATION',
+      fields: { key: 'stateDir' },
       message: expect.stringContaining(join(directory, 'data', 'lock')),
     })
     await first.close(0)

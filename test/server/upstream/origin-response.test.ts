@@ -6,7 +6,10 @@ const url = new URL('https://registry.acme.example/v1/providers/acme/widget/vers
 
 function parse(text: string) {
   return parseJsonResponse({
-    ...{ url, status: 200, mediaType: 'application/json', terraformGet: undefined },
+    url,
+    status: 200,
+    mediaType: 'application/json',
+    terraformGet: undefined,
     body: Buffer.from(text),
   })
 }

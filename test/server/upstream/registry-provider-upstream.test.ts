@@ -58,9 +58,15 @@ function documentUrl(platform: string, spelling = '1.0.0'): string {
 function downloadDocument({ os, arch }: Platform, more: object = {}) {
   const filename = `terraform-provider-widget_1.0.0_${os}_${arch}.zip`
   return {
-    ...{ os, arch, filename, protocols: ['5.0'], shasum: 'a'.repeat(64) },
-    ...{ download_url: `${FILES}/${filename}`, shasums_url: SUMS, shasums_signature_url: SIGNATURE },
-    ...{ signing_keys: { gpg_public_keys: [{ ascii_armor: 'KEY' }] } },
+    os,
+    arch,
+    filename,
+    protocols: ['5.0'],
+    shasum: 'a'.repeat(64),
+    download_url: `${FILES}/${filename}`,
+    shasums_url: SUMS,
+    shasums_signature_url: SIGNATURE,
+    signing_keys: { gpg_public_keys: [{ ascii_armor: 'KEY' }] },
     ...more,
   }
 }
@@ -258,7 +264,9 @@ describe('fetching release metadata', () => {
     const requested = ['linux_amd64', 'linux_arm64', 'linux_arm', 'darwin_arm64']
     const metadata = await upstream.release(query(requested), request())
     expect(kinds(metadata)).toEqual({
-      ...{ linux_amd64: 'absent', linux_arm64: 'absent', linux_arm: 'absent' },
+      linux_amd64: 'absent',
+      linux_arm64: 'absent',
+      linux_arm: 'absent',
       darwin_arm64: 'published',
     })
     const [first, second, third] = metadata.platforms
@@ -290,8 +298,11 @@ describe('fetching release metadata', () => {
     const metadata = await upstream.release(query(requested), request())
     expect(kinds(metadata)).toMatchObject({ linux_amd64: 'published' })
     expect(codes(metadata)).toEqual({
-      ...{ linux_arm64: 'UPSTREAM_STATUS', linux_386: 'UPSTREAM_STATUS', linux_arm: 'UPSTREAM_INVALID' },
-      ...{ darwin_arm64: 'UPSTREAM_UNREACHABLE', darwin_amd64: 'UPSTREAM_INVALID' },
+      linux_arm64: 'UPSTREAM_STATUS',
+      linux_386: 'UPSTREAM_STATUS',
+      linux_arm: 'UPSTREAM_INVALID',
+      darwin_arm64: 'UPSTREAM_UNREACHABLE',
+      darwin_amd64: 'UPSTREAM_INVALID',
     })
   })
 
@@ -409,7 +420,9 @@ describe('platforms that are listed only in SHA256SUMS', () => {
     publishSums(client, ['linux_amd64', 'darwin_arm64', 'solaris_amd64'])
     const metadata = await upstream.release(query([]), request())
     expect(kinds(metadata)).toEqual({
-      ...{ linux_amd64: 'published', darwin_arm64: 'published', solaris_amd64: 'published' },
+      linux_amd64: 'published',
+      darwin_arm64: 'published',
+      solaris_amd64: 'published',
       windows_386: 'failed',
     })
     for (const name of COMMON_PLATFORMS) expect(client.count(documentUrl(name))).toBe(1)

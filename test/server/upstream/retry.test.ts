@@ -54,7 +54,9 @@ test('the abort signal ends the retries for an unreachable upstream', async () =
     signal: stop.signal,
     persistMs: 30_000,
     observer: {
-      ...{ sending: () => {}, responded: () => {}, received: () => {} },
+      sending: () => {},
+      responded: () => {},
+      received: () => {},
       retried: () => attempt.mock.calls.length === 5 && stop.abort(stopping),
     },
   })

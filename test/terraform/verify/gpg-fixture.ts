@@ -11,7 +11,10 @@ export const hasGpg = hasPrograms('gpg')
 export interface TempGpgKeyring extends AsyncDisposable {
   /** The key ring, for `GNUPGHOME`. */
   readonly home: string
-  /** Runs gpg on a day such as `20240101`, and returns its standard output. @throws unless it exits with 0 */
+  /**
+   * Runs gpg on a day such as `20240101`, and returns its standard output.
+   * @throws unless it exits with 0
+   */
   run(day: string, args: readonly string[], input?: Buffer): Buffer
   /** Makes a signing key on 2024-01-01 and returns its user id. `expires` as gpg takes it: `never`, `1y`. */
   makeKey(algorithm: string, expires?: string): string

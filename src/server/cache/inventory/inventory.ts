@@ -59,7 +59,10 @@ export class CacheInventory {
     return this.#isComplete
   }
 
-  /** Resolves when `isComplete` becomes true. @throws the reason of `signal`, if that comes first */
+  /**
+   * Resolves when `isComplete` becomes true.
+   * @throws the reason of `signal`, if that comes first
+   */
   whenComplete(signal?: AbortSignal): Promise<void> {
     return awaitUnlessAborted(this.#complete.promise, signal)
   }

@@ -28,7 +28,10 @@ export interface CachedFile {
 export interface VersionFileGroup {
   /** For example, `registry.terraform.io/hashicorp/aws 5.100.0`. */
   readonly name: string
-  /** The files that are recorded when this is called. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The files that are recorded when this is called.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   files(): Promise<CachedFile[]>
 }
 
@@ -47,9 +50,15 @@ export interface LockedVersionItems extends Disposable {
  */
 export interface ItemRecordStore {
   readonly kind: ItemKind
-  /** Everything that is recorded, version by version, in no particular order. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Everything that is recorded, version by version, in no particular order.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   recorded(): AsyncIterable<RecordedVersionContents>
-  /** One item as it is recorded now. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * One item as it is recorded now.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   readItem(name: string): Promise<CachedItem | undefined>
   /**
    * Waits for exclusive write access to a version.

@@ -34,7 +34,10 @@ export class PinSetStore {
     this.#parts = parts
   }
 
-  /** Loads all sets. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Loads all sets.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   static async open(parts: PinSetStoreParts): Promise<PinSetStore> {
     const sets = new PinSetStore(parts)
     for (const name of await parts.records.children(['pins'])) {
@@ -73,7 +76,10 @@ export class PinSetStore {
     return await this.#serial.run(set.name, () => this.#write(set))
   }
 
-  /** Deletes a set, so that its items may be evicted. False if there is none. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes a set, so that its items may be evicted. False if there is none.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async delete(name: string): Promise<boolean> {
     return await this.#serial.run(name, async () => {
       if (!this.#sets.has(name) && !this.unreadable.has(name)) return false

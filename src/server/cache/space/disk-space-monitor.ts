@@ -54,7 +54,10 @@ export class DiskSpaceMonitor {
     this.blobs = new SpaceTrackingBlobStore(blobs, this.ledger, onChange)
   }
 
-  /** The current usage and limits. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The current usage and limits.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async getStats(): Promise<Omit<DiskSpaceStats, 'evictions'>> {
     const { used, reserved, limits } = this.ledger
     return {

@@ -26,7 +26,10 @@ export interface ImportSpoolParts {
 
 /** A private copy of an import. Disposing of it frees its space. */
 export interface ImportSpool extends AsyncDisposable {
-  /** Reads the copy from its start. @throws MirrorError `STORAGE_FAILED`; the reason of the signal */
+  /**
+   * Reads the copy from its start.
+   * @throws MirrorError `STORAGE_FAILED`; the reason of the signal
+   */
   readonly read: () => AsyncIterable<Uint8Array>
 }
 

@@ -24,7 +24,10 @@ import {
 
 export interface DiskSpaceLedgerParts {
   readonly limits: DiskSpaceLimits
-  /** Free bytes of the disk. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Free bytes of the disk.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   readonly diskFree: () => Promise<number>
   /** Rejects all waiting requests. */
   readonly shutdown: AbortSignal
@@ -88,7 +91,10 @@ export class DiskSpaceLedger implements ReservationLedger {
     return this.#usage.reserved
   }
 
-  /** Free bytes of the disk. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Free bytes of the disk.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   diskFree(): Promise<number> {
     return this.#parts.diskFree()
   }
@@ -170,7 +176,10 @@ export class DiskSpaceLedger implements ReservationLedger {
     }
   }
 
-  /** Checks the disk, which other programs use as well. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Checks the disk, which other programs use as well.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async checkDisk(): Promise<void> {
     await this.#refresh()
     this.reevaluate()

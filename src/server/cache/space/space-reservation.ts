@@ -49,7 +49,10 @@ export class DiskSpaceReservation implements Disposable {
     return this.#written
   }
 
-  /** Waits for the first step. @throws MirrorError `STORAGE_FULL`; the reason of the signal */
+  /**
+   * Waits for the first step.
+   * @throws MirrorError `STORAGE_FULL`; the reason of the signal
+   */
   async begin(signal?: AbortSignal): Promise<void> {
     await this.#ledger.grow(this, { least: BLOCK_BYTES, wanted: FIRST_STEP_BYTES }, signal)
   }
@@ -63,7 +66,10 @@ export class DiskSpaceReservation implements Disposable {
     await this.#ledger.assertPossible(this.#expected)
   }
 
-  /** Waits until `bytes` in total are reserved. @throws MirrorError `STORAGE_FULL`; the reason of the signal */
+  /**
+   * Waits until `bytes` in total are reserved.
+   * @throws MirrorError `STORAGE_FULL`; the reason of the signal
+   */
   async growTo(bytes: number, signal?: AbortSignal): Promise<void> {
     const least = roundUpToDiskBlocks(bytes) - this.#bytes
     if (least <= 0) return

@@ -28,7 +28,10 @@ export class SpaceTrackingWorkspaces implements TempWorkspaceProvider {
     this.#ledger = ledger
   }
 
-  /** Waits for space. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`, `SHUTTING_DOWN` */
+  /**
+   * Waits for space.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`, `SHUTTING_DOWN`
+   */
   async create(): Promise<Workspace> {
     using stack = new DisposableStack()
     const reservation = stack.use(await this.#ledger.reserve())

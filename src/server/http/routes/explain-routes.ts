@@ -43,9 +43,9 @@ export function createExplainRoutes(parts: RequirementCheckParts & { readonly in
     if (platform !== undefined) fields.platform = formatPlatform(platform)
     if (item.kind === 'module') recordDirectory(fields, query.directory)
     const requirement = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
-    const call = createClientRequestContext(context, parts.instanceId)
-    await queryParentForItem(view, item, { query: new URL(context.req.url).search, hops: call.hops }, parts)
-    const version = await checkInitRequirement(view, requirement, call, parts).catch((error: unknown) => {
+    const requestContext = createClientRequestContext(context, parts.instanceId)
+    await queryParentForItem(view, item, { query: new URL(context.req.url).search, hops: requestContext.hops }, parts)
+    const version = await checkInitRequirement(view, requirement, requestContext, parts).catch((error: unknown) => {
       // Set the version only on failure, because a successful request with a version would count as a fetch.
       const isDenied = isMirrorError(error) && error.is('VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
       const named = isDenied ? error.fields.version : findExactVersion(constraint)

@@ -72,8 +72,8 @@ export function createModuleRegistryRoutes(parts: {
     const view = getCallerView(context, formatLinkScope(id, digest))
     if (context.req.method === 'HEAD')
       return respondToArchiveHead(context, await modules.describeArchive(view, id, digest), RESPONSE_OPTIONS)
-    const call = createModuleArchiveContext(context, instanceId)
-    const open = () => modules.openArchive(view, id, digest, call)
+    const requestContext = createModuleArchiveContext(context, instanceId)
+    const open = () => modules.openArchive(view, id, digest, requestContext)
     return sendArchive(context, await withoutIdleTimeout(context.env.incoming, open), RESPONSE_OPTIONS)
   })
 
@@ -83,8 +83,8 @@ export function createModuleRegistryRoutes(parts: {
     const id = parseRequestedModuleVersion(context)
     const view = getCallerView(context, formatLinkScope(id, undefined))
     if (context.req.method !== 'HEAD') {
-      const call = createModuleArchiveContext(context, instanceId)
-      const open = () => modules.openLatestArchive(view, id, call)
+      const requestContext = createModuleArchiveContext(context, instanceId)
+      const open = () => modules.openLatestArchive(view, id, requestContext)
       return sendArchive(context, await withoutIdleTimeout(context.env.incoming, open), RESPONSE_OPTIONS)
     }
     const record = await modules.find(view, id)

@@ -43,11 +43,11 @@ export function createNetworkMirrorRoutes(
     recordMatchedRoute(context)
     const view = getCallerView(context)
     const address = parseRequestedProvider(context)
-    const call = createClientRequestContext(context, instanceId)
-    const result = await providers.listVersions(view, address, call)
+    const requestContext = createClientRequestContext(context, instanceId)
+    const result = await providers.listVersions(view, address, requestContext)
     if (isOpenTofuUserAgent(context.req.header('user-agent'))) {
-      await prefetchNewestReleaseIfSlow(result.value, call, (version) =>
-        providers.listPackages(view, { address, version }, call),
+      await prefetchNewestReleaseIfSlow(result.value, requestContext, (version) =>
+        providers.listPackages(view, { address, version }, requestContext),
       )
     }
     return sendMetadataResponse(context, { ...result, value: buildMirrorIndexJson(result.value) }, responseCache)
@@ -58,13 +58,13 @@ export function createNetworkMirrorRoutes(
     const view = getCallerView(context)
     try {
       const { address, version } = parseRequestedRelease(context, '.json')
-      const call = createClientRequestContext(context, instanceId)
+      const requestContext = createClientRequestContext(context, instanceId)
       const userAgent = context.req.header('user-agent')
-      if (acceptsOnlyH1Hashes(userAgent)) await ensureH1(providers, view, { address, version }, call)
-      const result = await providers.listPackages(view, { address, version }, call)
+      if (acceptsOnlyH1Hashes(userAgent)) await ensureH1(providers, view, { address, version }, requestContext)
+      const result = await providers.listPackages(view, { address, version }, requestContext)
       const signed = signLinkForCaller(context, formatReleaseName({ address, version }))
       // Another mirror would cache an uncompressed copy as if it were the publisher's archive.
-      const offered = call.hops.length === 0 ? copies : undefined
+      const offered = requestContext.hops.length === 0 ? copies : undefined
       const packages = await Array.fromAsync(result.value, async ({ platform, digest, hashes }) => {
         const h1 = hashes.filter((hash) => hash.startsWith('h1:'))
         const copyOf = h1.length > 0 && (await offered?.isReady(digest)) ? digest : undefined
@@ -120,14 +120,14 @@ async function ensureH1(
   providers: ProviderService,
   view: CallerView,
   id: ReleaseId,
-  call: RequestContext,
+  context: RequestContext,
 ): Promise<void> {
-  const { value: packages } = await providers.listPackages(view, id, call)
+  const { value: packages } = await providers.listPackages(view, id, context)
   const missing = packages.filter(({ hashes }) => !hashes.some((hash) => hash.startsWith('h1:')))
   const likely = missing.filter(({ platform }) => LIKELY_PLATFORMS.includes(formatPlatform(platform)))
   const work = likely.map(async ({ platform }) => {
-    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { call })
+    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { call: context })
     await providers.hashArchive(archive)
   })
-  await settledWithin(Promise.allSettled(work), call.deadline.remainingMs() - RESERVE_MS)
+  await settledWithin(Promise.allSettled(work), context.deadline.remainingMs() - RESERVE_MS)
 }

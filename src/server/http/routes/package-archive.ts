@@ -28,20 +28,20 @@ export async function servePackageArchive(
   const { incoming } = context.env
   getHttpExchange(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
   const view = getCallerView(context, formatReleaseName(id))
-  const call = createClientRequestContext(context, instanceId)
+  const requestContext = createClientRequestContext(context, instanceId)
   const options = { allowsUnconditionalRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
   if (context.req.method === 'HEAD')
-    return respondToArchiveHead(context, await providers.describeArchive(view, id, call), options)
+    return respondToArchiveHead(context, await providers.describeArchive(view, id, requestContext), options)
   if (!requestsWholeArchive(context))
     return sendArchive(
       context,
-      await withoutIdleTimeout(incoming, () => providers.openArchive(view, id, call)),
+      await withoutIdleTimeout(incoming, () => providers.openArchive(view, id, requestContext)),
       options,
     )
   // Without a length, an HTTP/1.0 client cannot distinguish a complete response from a dropped connection.
   const sized = incoming.httpVersion === '1.0'
   const { value, ...result } = await withoutIdleTimeout(incoming, () =>
-    providers.followArchive(view, id, call, { sized }),
+    providers.followArchive(view, id, requestContext, { sized }),
   )
   if (value instanceof InProgressArchiveReader) return sendInFlightArchive(context, { ...result, value }, mediaType)
   return sendArchive(context, { ...result, value }, options)
@@ -61,8 +61,8 @@ export async function serveUncompressedArchive(
   const id = parseRequestedPackage(context)
   const view = getCallerView(context, formatReleaseName(id))
   const digest = parseSha256(context.req.param('digest') ?? '')
-  const call = createClientRequestContext(context, instanceId)
-  const { value, outcome } = await withoutIdleTimeout(incoming, () => copies.open(view, id, digest, call))
+  const requestContext = createClientRequestContext(context, instanceId)
+  const { value, outcome } = await withoutIdleTimeout(incoming, () => copies.open(view, id, digest, requestContext))
   const isStored = 'digest' in value
   const options = { allowsUnconditionalRanges: isStored }
   if (context.req.method !== 'HEAD')

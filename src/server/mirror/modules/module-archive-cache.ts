@@ -89,16 +89,16 @@ export class ModuleArchiveCache {
    * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
-  async get(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
-    const found = await this.#getOrJoin(id, call)
+  async get(id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    const found = await this.#getOrJoin(id, context)
     if ('value' in found) return found
     throw pendingError(id)
   }
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
-  async getShared(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
-    await awaitUnlessAborted(this.#parts.fleet.publish(id), call.cancelSignal)
-    return await this.get(id, call)
+  async getShared(id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    await awaitUnlessAborted(this.#parts.fleet.publish(id), context.cancelSignal)
+    return await this.get(id, context)
   }
 
   /**
@@ -106,15 +106,18 @@ export class ModuleArchiveCache {
    * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
    * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
    */
-  async locate(id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
-    const found = await this.#getOrJoin(id, call, { untilDelayed: true })
+  async locate(id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+    const found = await this.#getOrJoin(id, context, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
     if (subfolder === undefined) throw pendingError(id)
     return { value: { subfolder, digest: undefined }, outcome: found.outcome }
   }
 
-  /** The record of a version if its archive is cached. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The record of a version if its archive is cached.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
     const record = await this.#parts.moduleStore.find(id)
     const stat = record && (await this.#parts.blobs.stat(record.state.digest))
@@ -126,7 +129,7 @@ export class ModuleArchiveCache {
    * identical.
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
    */
-  async open(id: ModuleId, digest: Sha256, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async open(id: ModuleId, digest: Sha256, context: RequestContext): Promise<CacheResult<OpenBlob>> {
     const { moduleStore, blobs, fleet } = this.#parts
     const openCached = async () => {
       const record = await moduleStore.find(id)
@@ -136,15 +139,15 @@ export class ModuleArchiveCache {
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const record = await moduleStore.find(id)
     if (record !== undefined && !hasArchive(record, digest)) throw unknownArchive(id)
-    return await this.#openLatest(id, call, digest)
+    return await this.#openLatest(id, context, digest)
   }
 
   /**
    * Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it.
    * @throws the same errors as `get`
    */
-  async openLatest(id: ModuleId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
-    return await this.#openLatest(id, call)
+  async openLatest(id: ModuleId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+    return await this.#openLatest(id, context)
   }
 
   /**
@@ -197,7 +200,7 @@ export class ModuleArchiveCache {
   /** The current state, or its fetch if that takes longer than the caller can wait. */
   async #getOrJoin(
     id: ModuleId,
-    call: RequestContext,
+    context: RequestContext,
     { untilDelayed = false } = {},
   ): Promise<CacheResult<ModuleArchiveState> | PendingFetch> {
     const name = formatModuleName(id)
@@ -205,7 +208,7 @@ export class ModuleArchiveCache {
     const { fleet, sources } = this.#parts
     if (cached !== undefined) {
       fleet.used(id)
-      return await this.#checks.current(id, cached, call)
+      return await this.#checks.current(id, cached, context)
     }
     if (!sources.canFetch(id.address.hostname)) throw notCachedError(name)
     const failure = this.#unreportedFailures.get(name)
@@ -216,18 +219,18 @@ export class ModuleArchiveCache {
         const onLocated = (subfolder: string): void => void Object.assign(fetchProgress, { subfolder })
         const requestedAt = (): number => fetchProgress.requestedAt
         return this.#fetch(id, {
-          hops: call.hops,
+          hops: context.hops,
           abandoned,
           onLocated,
           onDelayed: fetchProgress.delayed.resolve,
           requestedAt,
         })
       },
-      call.cancelSignal,
+      context.cancelSignal,
     )
     progress().requestedAt = performance.now()
     const outcome = joined ? 'coalesced' : 'miss'
-    const isSettled = settledWithin(awaitUnlessAborted(done, call.cancelSignal), call.deadline.remainingMs())
+    const isSettled = settledWithin(awaitUnlessAborted(done, context.cancelSignal), context.deadline.remainingMs())
     if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
       done.catch((error: unknown) => {
         // A purge stops only the requests that came before it.
@@ -236,13 +239,13 @@ export class ModuleArchiveCache {
       })
       return { progress: progress(), outcome }
     }
-    return { value: (await awaitUnlessAborted(done, call.cancelSignal)).state, outcome }
+    return { value: (await awaitUnlessAborted(done, context.cancelSignal)).state, outcome }
   }
 
   /** With `expected`, only the archive with this digest. */
-  async #openLatest(id: ModuleId, call: RequestContext, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
+  async #openLatest(id: ModuleId, context: RequestContext, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
     for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
-      const result = await this.get(id, call)
+      const result = await this.get(id, context)
       const { digest } = result.value
       if (expected !== undefined && digest !== expected) break
       const blob = await this.#parts.blobs.open(digest)

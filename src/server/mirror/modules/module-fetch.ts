@@ -91,8 +91,8 @@ export class ModuleFetcher {
     const { moduleStore, lists, sources } = this.#parts
     if (sources.isSealed(id.address.hostname)) throw notCachedError(formatModuleName(id))
     const { hops, abandoned: cancelSignal } = request
-    const call = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
-    const { spelling } = await lists.getVersion(id, call)
+    const context = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
+    const { spelling } = await lists.getVersion(id, context)
     const tieOrder = await lists.tieOrder(id)
     const location = await this.#locate(id, spelling, request)
     request.onLocated?.(getServedSubdirectory(location))
@@ -163,8 +163,8 @@ export class ModuleFetcher {
   ): Promise<ModuleRecord> {
     const { lists } = this.#parts
     const { hops, abandoned: cancelSignal } = request
-    const call = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
-    const { spelling } = await lists.getVersion(id, call)
+    const context = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
+    const { spelling } = await lists.getVersion(id, context)
     const location = await this.#locate(id, spelling, request)
     const checkContent = (offered: FetchedModuleContent): void => {
       if (!replace && hasFrozenModuleChanged(cached.state, offered))

@@ -58,8 +58,8 @@ export class ModuleVersionLists {
    * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ModuleAddress, call: RequestContext): Promise<CacheResult<readonly Version[]>> {
-    const result = await this.describe(address, call)
+  async list(address: ModuleAddress, context: RequestContext): Promise<CacheResult<readonly Version[]>> {
+    const result = await this.describe(address, context)
     return { ...result, value: result.value.versions }
   }
 
@@ -67,10 +67,10 @@ export class ModuleVersionLists {
    * The same versions, with the source that the origin names.
    * @throws the same errors as `list`
    */
-  async describe(address: ModuleAddress, call: RequestContext): Promise<CacheResult<ModuleVersionsAndSource>> {
+  async describe(address: ModuleAddress, context: RequestContext): Promise<CacheResult<ModuleVersionsAndSource>> {
     const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
-      const { entries, failure } = await this.#fleet.all(address, { call, hasOwn: cached.length > 0 })
+      const { entries, failure } = await this.#fleet.all(address, { call: context, hasOwn: cached.length > 0 })
       return { versions: await this.#restoreOrder(address, cached, entries), failure }
     }
     if (this.#sources.isSealed(address.hostname)) {
@@ -80,9 +80,9 @@ export class ModuleVersionLists {
       return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
     }
     try {
-      const result = await this.#lists.get(address, call)
+      const result = await this.#lists.get(address, context)
       const { versions, source } = result.value
-      const unlisted = await this.#fleet.unlisted(address, versions, call)
+      const unlisted = await this.#fleet.unlisted(address, versions, context)
       const all = sortKeepingTies([...versionsOf(versions), ...[...versionsOf(unlisted), ...cached].sort()])
       return { ...result, value: { versions: all, source } }
     } catch (error) {
@@ -97,8 +97,8 @@ export class ModuleVersionLists {
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws the same errors as `VersionListCache.getVersion`
    */
-  getVersion({ address, version }: ModuleId, call: RequestContext): Promise<ListedModuleVersion> {
-    return this.#lists.getVersion(address, version, call)
+  getVersion({ address, version }: ModuleId, context: RequestContext): Promise<ListedModuleVersion> {
+    return this.#lists.getVersion(address, version, context)
   }
 
   /** See `ModuleStore.listCaseVariants`. */
@@ -116,8 +116,8 @@ export class ModuleVersionLists {
    * The list as the origin gives it now.
    * @throws the same errors as `VersionListCache.fetch`
    */
-  fetch(address: ModuleAddress, call: RequestContext): Promise<ModuleVersionList> {
-    return this.#lists.fetch(address, call)
+  fetch(address: ModuleAddress, context: RequestContext): Promise<ModuleVersionList> {
+    return this.#lists.fetch(address, context)
   }
 
   /** The cached state of the origin's list. Does not query the origin. */

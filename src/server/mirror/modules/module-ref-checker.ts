@@ -34,7 +34,7 @@ export class ModuleRefChecker {
   }
 
   /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
-  async current(id: ModuleId, cached: ModuleRecord, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+  async current(id: ModuleId, cached: ModuleRecord, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
     const { freshness, sources } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state
@@ -43,8 +43,8 @@ export class ModuleRefChecker {
     const name = formatModuleName(id)
     const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
-    const check = createRefreshRequest(call, { name, hostname }, (abandoned) =>
-      this.#check(id, cached, { hops: call.hops, abandoned }),
+    const check = createRefreshRequest(context, { name, hostname }, (abandoned) =>
+      this.#check(id, cached, { hops: context.hops, abandoned }),
     )
     const checking = this.#revalidator.get(name, known, freshness(), check)
     checking.catch(() => undefined)

@@ -40,10 +40,10 @@ export class ModuleService {
   async listVersions(
     view: CallerView,
     address: ModuleAddress,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<readonly Version[]>> {
-    return await listVisibleVersions(view, { kind: 'module', address }, call, {
-      get: () => this.#parts.lists.list(address, call),
+    return await listVisibleVersions(view, { kind: 'module', address }, context, {
+      get: () => this.#parts.lists.list(address, context),
       getVersions: (versions) => versions,
       filter: (_, visible) => [...visible],
     })
@@ -61,10 +61,10 @@ export class ModuleService {
   async describeVersions(
     view: CallerView,
     address: ModuleAddress,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<ModuleVersionsAndSource>> {
-    return await listVisibleVersions(view, { kind: 'module', address }, call, {
-      get: () => this.#parts.lists.describe(address, call),
+    return await listVisibleVersions(view, { kind: 'module', address }, context, {
+      get: () => this.#parts.lists.describe(address, context),
       getVersions: ({ versions }) => versions,
       filter: ({ source }, visible) => ({ source, versions: [...visible] }),
     })
@@ -74,8 +74,8 @@ export class ModuleService {
    * Caches a module version, also in a fleet's bucket, and returns its state.
    * @throws the same errors as `ModuleArchiveCache.get`
    */
-  async get(view: CallerView, id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.getShared(id, call))
+  async get(view: CallerView, id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.getShared(id, context))
     this.#parts.usage.touch(formatModuleName(id), 0)
     return result
   }
@@ -84,8 +84,8 @@ export class ModuleService {
    * Where clients get a module version.
    * @throws the same errors as `ModuleArchiveCache.locate`
    */
-  async locate(view: CallerView, id: ModuleId, call: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.locate(id, call))
+  async locate(view: CallerView, id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.locate(id, context))
     // The client fetches the archive next, so it counts as used.
     this.#parts.usage.touch(formatModuleName(id), 0)
     return result
@@ -107,9 +107,9 @@ export class ModuleService {
     view: CallerView,
     id: ModuleId,
     digest: Sha256,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<OpenBlob>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, digest, call))
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.open(id, digest, context))
     this.#parts.usage.touch(formatModuleName(id))
     return result
   }
@@ -118,8 +118,8 @@ export class ModuleService {
    * Opens the current archive, for clients that received a location without a digest. The caller disposes of it.
    * @throws the same errors as `ModuleArchiveCache.openLatest`
    */
-  async openLatestArchive(view: CallerView, id: ModuleId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.openLatest(id, call))
+  async openLatestArchive(view: CallerView, id: ModuleId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.openLatest(id, context))
     this.#parts.usage.touch(formatModuleName(id))
     return result
   }
@@ -137,10 +137,15 @@ export class ModuleService {
     await Promise.all([this.#parts.archives.idle(), this.#parts.lists.idle()])
   }
 
-  #ifVisible<T>(view: CallerView, id: ModuleId, call: RequestContext | undefined, work: () => Promise<CacheResult<T>>) {
+  #ifVisible<T>(
+    view: CallerView,
+    id: ModuleId,
+    context: RequestContext | undefined,
+    work: () => Promise<CacheResult<T>>,
+  ) {
     const item = toItemVersion(id)
-    return runIfVisible(view, item, call, () =>
-      runIfListedByParent(item, call ?? createInternalContext(), this.#parts, work),
+    return runIfVisible(view, item, context, () =>
+      runIfListedByParent(item, context ?? createInternalContext(), this.#parts, work),
     )
   }
 }

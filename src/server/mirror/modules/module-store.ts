@@ -50,7 +50,10 @@ export class ModuleStore {
     this.#records = parts.records
   }
 
-  /** The record of a cached version. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The record of a cached version.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
     const name = formatModuleName(id)
     const known = this.#cache.get(name)
@@ -90,13 +93,19 @@ export class ModuleStore {
     return undefined
   }
 
-  /** The addresses with records that equal this one except for letter case. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The addresses with records that equal this one except for letter case.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async listCaseVariants(address: ModuleAddress): Promise<ModuleAddress[]> {
     const names = (await this.#findCaseVariantKeys(address)).map((key) => key.slice(1).join('/'))
     return Array.from(new Set(names), (name) => parseModuleAddressText(name))
   }
 
-  /** The cached versions of a module, ascending. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The cached versions of a module, ascending.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async cachedVersions(address: ModuleAddress): Promise<Version[]> {
     return toVersions(await this.#records.children(moduleKey(address)))
   }
@@ -110,7 +119,10 @@ export class ModuleStore {
     return toVersions(new Set([...cached, ...(await this.#records.children(formerModuleKey(address)))]))
   }
 
-  /** Every module with a cached version. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Every module with a cached version.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async *modules(): AsyncIterable<ModuleAddress> {
     for (const hostname of await this.#records.children(['modules'])) {
       for (const namespace of await this.#records.children(['modules', hostname])) {

@@ -64,10 +64,10 @@ export class ArchiveCache {
    * the same error for some minutes, without another download.
    * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
    */
-  async open(id: PackageId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async open(id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
     return await this.#retryIfEvicted(
       id,
-      async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)),
+      async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, context)),
     )
   }
 
@@ -78,13 +78,13 @@ export class ArchiveCache {
    */
   async follow(
     id: PackageId,
-    call: RequestContext,
+    context: RequestContext,
     options: { sized: boolean },
   ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
     return await this.#retryIfEvicted<OpenBlob | InProgressArchiveReader>(id, async () => {
       const cached = await this.#openCached(id)
       if (cached !== undefined) return cached
-      const flight = this.#fetch(id, call)
+      const flight = this.#fetch(id, context)
       const arriving = await flight.progress().follow(options)
       return arriving === undefined ? this.#openFetched(flight) : { value: arriving, outcome: toCacheOutcome(flight) }
     })
@@ -94,11 +94,11 @@ export class ArchiveCache {
    * Returns an archive's digest and size without opening it. On a miss, starts the download in the background.
    * @throws the same errors as `open`
    */
-  async describe(id: PackageId, call: RequestContext): Promise<CacheResult<ProviderArchiveInfo>> {
+  async describe(id: PackageId, context: RequestContext): Promise<CacheResult<ProviderArchiveInfo>> {
     const cached = await this.find(id)
     if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
-    const digest = await this.getDigest(id, call)
-    return { value: { digest, size: undefined }, outcome: toCacheOutcome(this.#fetch(id, call)) }
+    const digest = await this.getDigest(id, context)
+    return { value: { digest, size: undefined }, outcome: toCacheOutcome(this.#fetch(id, context)) }
   }
 
   /**
@@ -147,7 +147,10 @@ export class ArchiveCache {
     return { value: record, outcome: 'miss' }
   }
 
-  /** The record of an archive if it is cached. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The record of an archive if it is cached.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async find(id: PackageId): Promise<ArchiveRecord | undefined> {
     const record = await this.#findRecord(id)
     const stat = record && (await this.#parts.blobs.stat(record.digest))
@@ -155,8 +158,8 @@ export class ArchiveCache {
   }
 
   /** Like `find`, but first publishes the archive to a fleet's bucket, or removes it if the fleet has purged it. */
-  async findShared(id: PackageId, call?: RequestContext): Promise<ArchiveRecord | undefined> {
-    await this.#publish(id, call)
+  async findShared(id: PackageId, context?: RequestContext): Promise<ArchiveRecord | undefined> {
+    await this.#publish(id, context)
     return await this.find(id)
   }
 
@@ -164,11 +167,11 @@ export class ArchiveCache {
    * The digest that an archive must have, as published. Starts no download.
    * @throws MirrorError `NOT_CACHED` if sealed; any error from `ReleaseCache.getPackage`
    */
-  async getDigest(id: PackageId, call: RequestContext): Promise<Sha256> {
+  async getDigest(id: PackageId, context: RequestContext): Promise<Sha256> {
     const { sources, releases } = this.#parts
     const isSealed = sources.isSealed(id.address.hostname)
     if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageName(id))
-    const { published } = (await releases.getPackage(id, call)).value
+    const { published } = (await releases.getPackage(id, context)).value
     if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCachedError(formatPackageName(id))
     return published.digest
   }
@@ -189,8 +192,8 @@ export class ArchiveCache {
   }
 
   /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
-  async #publish(id: PackageId, call?: RequestContext): Promise<void> {
-    await awaitUnlessAborted(this.#parts.fleet.publish(id), call?.cancelSignal)
+  async #publish(id: PackageId, context?: RequestContext): Promise<void> {
+    await awaitUnlessAborted(this.#parts.fleet.publish(id), context?.cancelSignal)
   }
 
   async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {

@@ -18,7 +18,10 @@ export interface ArchiveDownloadRequest {
   readonly name: string
   /** The published metadata that the archive must match. */
   readonly published: ReleasePackage
-  /** Where the bytes come from. @throws MirrorError `UPSTREAM_*` */
+  /**
+   * Where the bytes come from.
+   * @throws MirrorError `UPSTREAM_*`
+   */
   readonly open: () => Promise<ArchiveStream>
   /** Shows how far the download is, and the bytes themselves if clients may already have them. */
   readonly progress: ArchiveDownloadProgress

@@ -55,9 +55,9 @@ export class DownloadMetadataReader {
    * @throws MirrorError `STORAGE_FAILED` if the origin no longer provides a lost part; any error from
    *   `ReleaseCache.getPackage`
    */
-  async get(id: PackageId, call: RequestContext): Promise<CacheResult<PackageDownloadMetadata>> {
+  async get(id: PackageId, context: RequestContext): Promise<CacheResult<PackageDownloadMetadata>> {
     const { releases, sources } = this.#parts
-    const result = await releases.getPackage(id, call)
+    const result = await releases.getPackage(id, context)
     const { release, published } = result.value
     const signed = published.authentication.rule === 'stated-checksum' ? await this.#sign(id, release) : undefined
     if (signed !== undefined) return { ...result, value: withChecksums(published.document, signed) }
@@ -68,8 +68,8 @@ export class DownloadMetadataReader {
       return { ...result, value: metadata }
     }
     try {
-      const { reason } = await releases.refresh(id, call)
-      const again = await releases.getPackage(id, call)
+      const { reason } = await releases.refresh(id, context)
+      const again = await releases.getPackage(id, context)
       const found = await this.#read(id, again.value)
       if (found !== undefined) return { ...again, value: found }
       throw reason ?? verificationFilesLostError(id)
@@ -84,7 +84,7 @@ export class DownloadMetadataReader {
    * @throws MirrorError `NOT_CACHED` if no metadata refers to it; the origin's error or `STORAGE_FAILED` if the file is
    *   lost and cannot be fetched again
    */
-  async readChecksums(id: ReleaseId, digest: Sha256, call: RequestContext): Promise<CacheResult<Uint8Array>> {
+  async readChecksums(id: ReleaseId, digest: Sha256, context: RequestContext): Promise<CacheResult<Uint8Array>> {
     const { releases, providerStore, sources, signer, fleet } = this.#parts
     let stored = await releases.readVerificationFile(id, digest)
     const findSigned = async (release: ReleaseRecord | undefined) => {
@@ -94,12 +94,12 @@ export class DownloadMetadataReader {
     if (stored === 'unknown') {
       const mayFetch = signer?.isNetworkMirror(id.address.hostname)
       stored = await findSigned(
-        (mayFetch ? (await releases.get(id, call)).value : await providerStore.find(id)).release,
+        (mayFetch ? (await releases.get(id, context)).value : await providerStore.find(id)).release,
       )
     }
     // Another replica may have served the metadata.
     if (typeof stored !== 'object' && fleet.invalidate(id)) {
-      const { value, reason } = await releases.get(id, call)
+      const { value, reason } = await releases.get(id, context)
       stored = await releases.readVerificationFile(id, digest)
       if (stored === 'unknown') stored = await findSigned(value.release)
       if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
@@ -107,7 +107,7 @@ export class DownloadMetadataReader {
     if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
     if (stored === 'unknown') throw unknownChecksumsError(id, digest)
     const isSealed = sources.isSealed(id.address.hostname)
-    const refreshed = isSealed ? undefined : await releases.refresh(id, call)
+    const refreshed = isSealed ? undefined : await releases.refresh(id, context)
     const found = await releases.readVerificationFile(id, digest)
     if (typeof found === 'object') return { value: found, outcome: 'miss' }
     throw refreshed?.reason ?? verificationFilesLostError(id)

@@ -64,7 +64,10 @@ export class PackageHashCache {
     this.#running.set(digest, work)
   }
 
-  /** Deletes the hashes of an archive, if there are any. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes the hashes of an archive, if there are any.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async forget(digest: Sha256): Promise<void> {
     this.#known.delete(digest)
     await this.#records.delete(['hashes', digest])

@@ -15,7 +15,11 @@ export interface FleetReleaseSync {
    * Adopts the fleet's release, if any, and then runs `lookUp`. If the bucket fails, a result that may be incomplete is
    * marked stale.
    */
-  syncAndLookUp<T>(id: ReleaseId, call: RequestContext, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
+  syncAndLookUp<T>(
+    id: ReleaseId,
+    context: RequestContext,
+    lookUp: () => Promise<CacheResult<T>>,
+  ): Promise<CacheResult<T>>
   /** Makes the next `syncAndLookUp` read the bucket, however fresh the release is. False if there is no bucket. */
   invalidate(id: ReleaseId): boolean
   /** The origin was just queried. Compares a frozen release with the bucket, in the background. */

@@ -58,8 +58,8 @@ export class ProviderVersionLists {
    * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ProviderAddress, call: RequestContext): Promise<CacheResult<readonly Version[]>> {
-    const result = await this.#join(address, call)
+  async list(address: ProviderAddress, context: RequestContext): Promise<CacheResult<readonly Version[]>> {
+    const result = await this.#join(address, context)
     return { ...result, value: result.value.versions }
   }
 
@@ -68,8 +68,8 @@ export class ProviderVersionLists {
    * described from their records, or omitted if they have none. A sealed mirror lists only cached platforms.
    * @throws the same errors as `list`
    */
-  async describe(address: ProviderAddress, call: RequestContext): Promise<CacheResult<ProviderVersionListing>> {
-    const result = await this.#join(address, call)
+  async describe(address: ProviderAddress, context: RequestContext): Promise<CacheResult<ProviderVersionListing>> {
+    const result = await this.#join(address, context)
     const { versions, origin, shared } = result.value
     const listed = new Map([...shared, ...(origin?.versions ?? [])].map((entry) => [entry.version, entry]))
     const entries: ProviderVersionEntry[] = []
@@ -86,16 +86,16 @@ export class ProviderVersionLists {
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws the same errors as `VersionListCache.getVersion`
    */
-  getVersion({ address, version }: ReleaseId, call: RequestContext): Promise<ListedProviderVersion> {
-    return this.#lists.getVersion(address, version, call)
+  getVersion({ address, version }: ReleaseId, context: RequestContext): Promise<ListedProviderVersion> {
+    return this.#lists.getVersion(address, version, context)
   }
 
   /**
    * The list as the origin gives it now.
    * @throws the same errors as `VersionListCache.fetch`
    */
-  fetch(address: ProviderAddress, call: RequestContext): Promise<ProviderVersionList> {
-    return this.#lists.fetch(address, call)
+  fetch(address: ProviderAddress, context: RequestContext): Promise<ProviderVersionList> {
+    return this.#lists.fetch(address, context)
   }
 
   /** The cached state of the origin's list. Does not query the origin. */
@@ -108,7 +108,7 @@ export class ProviderVersionLists {
     return this.#lists.idle()
   }
 
-  async #join(address: ProviderAddress, call: RequestContext): Promise<CacheResult<JoinedVersions>> {
+  async #join(address: ProviderAddress, context: RequestContext): Promise<CacheResult<JoinedVersions>> {
     const cached = this.#sources.parentOf?.(address.hostname)
       ? []
       : await this.#cachedProviders.installableVersions(address)
@@ -117,7 +117,7 @@ export class ProviderVersionLists {
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
     }
     const withoutOrigin = async () => {
-      const { entries, failure } = await this.#fleet.all(address, { call, hasOwn: cached.length > 0 })
+      const { entries, failure } = await this.#fleet.all(address, { call: context, hasOwn: cached.length > 0 })
       return { value: join(entries), failure }
     }
     if (this.#sources.isSealed(address.hostname)) {
@@ -127,8 +127,8 @@ export class ProviderVersionLists {
       return { value, outcome: 'hit', ...(!this.#sources.canFetch(address.hostname) && { isCurrent: always }) }
     }
     try {
-      const result = await this.#lists.get(address, call)
-      const value = join(await this.#fleet.unlisted(address, result.value.versions, call), result.value)
+      const result = await this.#lists.get(address, context)
+      const value = join(await this.#fleet.unlisted(address, result.value.versions, context), result.value)
       return addValidityDeadline(performance.now() + this.#fleet.freshForMs, { ...result, value })
     } catch (error) {
       if (!isMirrorError(error)) throw error

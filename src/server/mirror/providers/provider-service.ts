@@ -79,12 +79,12 @@ export class ProviderService {
   async listVersions(
     view: CallerView,
     address: ProviderAddress,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<readonly Version[]>> {
     const { providerStore, lists } = this.#parts
-    return await listVisibleVersions<readonly Version[]>(view, { kind: 'provider', address }, call, {
+    return await listVisibleVersions<readonly Version[]>(view, { kind: 'provider', address }, context, {
       get: async () =>
-        limitToEpoch(providerStore.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
+        limitToEpoch(providerStore.epochs.of(formatProviderAddress(address)), await lists.list(address, context)),
       getVersions: (versions) => versions,
       filter: (_, visible) => [...visible],
     })
@@ -97,10 +97,10 @@ export class ProviderService {
   async describeVersions(
     view: CallerView,
     address: ProviderAddress,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<ProviderVersionListing>> {
-    return await listVisibleVersions(view, { kind: 'provider', address }, call, {
-      get: () => this.#parts.lists.describe(address, call),
+    return await listVisibleVersions(view, { kind: 'provider', address }, context, {
+      get: () => this.#parts.lists.describe(address, context),
       getVersions: ({ versions }) => versions.map(({ version }) => version),
       filter: ({ versions, warnings }, visible, notices) => ({
         versions: versions.filter(({ version }) => visible.has(version)),
@@ -113,14 +113,14 @@ export class ProviderService {
    * The origin's descriptive details of one version.
    * @throws the same errors as `VersionDetailsCache.get`
    */
-  async describeVersion(view: CallerView, id: ReleaseId, call: RequestContext): Promise<CacheResult<JsonObject>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.details.get(id, call))
+  async describeVersion(view: CallerView, id: ReleaseId, context: RequestContext): Promise<CacheResult<JsonObject>> {
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.details.get(id, context))
     const { versions } = result.value
     if (!view.filter?.isEnforced || !Array.isArray(versions)) return result
     // The public registry names all other versions here too.
     return {
       ...result,
-      value: { ...result.value, versions: [...(await this.listVersions(view, id.address, call)).value] },
+      value: { ...result.value, versions: [...(await this.listVersions(view, id.address, context)).value] },
     }
   }
 
@@ -131,15 +131,15 @@ export class ProviderService {
   async listPackages(
     view: CallerView,
     id: ReleaseId,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<readonly InstallablePackage[]>> {
-    return await this.#ifVisible(view, id, call, () => this.#listPackages(id, call))
+    return await this.#ifVisible(view, id, context, () => this.#listPackages(id, context))
   }
 
-  async #listPackages(id: ReleaseId, call: RequestContext): Promise<CacheResult<readonly InstallablePackage[]>> {
+  async #listPackages(id: ReleaseId, context: RequestContext): Promise<CacheResult<readonly InstallablePackage[]>> {
     const { providerStore, releases, hashes, sources } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
-    const result = await releases.get(id, call)
+    const result = await releases.get(id, context)
     const { release, inferred, unanswered } = result.value
     if (unanswered !== undefined) throw unanswered
     const { archives } = await providerStore.find(id)
@@ -171,9 +171,9 @@ export class ProviderService {
   async getDownload(
     view: CallerView,
     id: PackageId,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<PackageDownloadMetadata>> {
-    return await this.#ifVisible(view, id, call, () => this.#parts.downloads.get(id, call))
+    return await this.#ifVisible(view, id, context, () => this.#parts.downloads.get(id, context))
   }
 
   /**
@@ -184,9 +184,9 @@ export class ProviderService {
     view: CallerView,
     id: ReleaseId,
     digest: Sha256,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<Uint8Array>> {
-    return await this.#ifVisible(view, id, call, () => this.#parts.downloads.readChecksums(id, digest, call))
+    return await this.#ifVisible(view, id, context, () => this.#parts.downloads.readChecksums(id, digest, context))
   }
 
   /**
@@ -197,16 +197,16 @@ export class ProviderService {
     view: CallerView,
     id: ReleaseId,
     file: keyof ChecksumFileDigests,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<Uint8Array>> {
     const { releases, downloads } = this.#parts
-    return await this.#ifVisible(view, id, call, async () => {
-      const result = await releases.get(id, call)
+    return await this.#ifVisible(view, id, context, async () => {
+      const result = await releases.get(id, context)
       // If the release has grown, the platform that was added last has the newest files.
       const published = Object.values(result.value.release.platforms).at(-1)
       const digest = published && getChecksumFileDigests(published)[file]
       if (digest === undefined) throw notCachedError(formatReleaseName(id))
-      return { ...result, value: (await downloads.readChecksums(id, digest, call)).value }
+      return { ...result, value: (await downloads.readChecksums(id, digest, context)).value }
     })
   }
 
@@ -214,9 +214,9 @@ export class ProviderService {
    * Opens an archive, after downloading it if necessary. The caller disposes of it.
    * @throws the same errors as `ArchiveCache.open`
    */
-  async openArchive(view: CallerView, id: PackageId, call: RequestContext): Promise<CacheResult<OpenBlob>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, call))
-    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
+  async openArchive(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.open(id, context))
+    if (!context.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return result
   }
 
@@ -227,11 +227,11 @@ export class ProviderService {
   async followArchive(
     view: CallerView,
     id: PackageId,
-    call: RequestContext,
+    context: RequestContext,
     options: { sized: boolean },
   ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
-    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.follow(id, call, options))
-    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.follow(id, context, options))
+    if (!context.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return result
   }
 
@@ -242,9 +242,9 @@ export class ProviderService {
   async describeArchive(
     view: CallerView,
     id: PackageId,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<ProviderArchiveInfo>> {
-    return await this.#ifVisible(view, id, call, () => this.#parts.archives.describe(id, call))
+    return await this.#ifVisible(view, id, context, () => this.#parts.archives.describe(id, context))
   }
 
   /**
@@ -267,21 +267,21 @@ export class ProviderService {
    * The digest that an archive must have.
    * @throws the same errors as `ArchiveCache.getDigest`
    */
-  async getArchiveDigest(view: CallerView, id: PackageId, call: RequestContext): Promise<Sha256> {
+  async getArchiveDigest(view: CallerView, id: PackageId, context: RequestContext): Promise<Sha256> {
     const get = async (): Promise<CacheResult<Sha256>> => ({
-      value: await this.#parts.archives.getDigest(id, call),
+      value: await this.#parts.archives.getDigest(id, context),
       outcome: 'hit',
     })
-    return (await this.#ifVisible(view, id, call, get)).value
+    return (await this.#ifVisible(view, id, context, get)).value
   }
 
   /**
    * Every file that the origin published for a version.
    * @throws the same errors as `listPackages`
    */
-  async listPublishedFiles(view: CallerView, id: ReleaseId, call: RequestContext): Promise<PublishedReleaseFile[]> {
+  async listPublishedFiles(view: CallerView, id: ReleaseId, context: RequestContext): Promise<PublishedReleaseFile[]> {
     const { releases, hashes } = this.#parts
-    const { release } = (await this.#ifVisible(view, id, call, () => releases.get(id, call))).value
+    const { release } = (await this.#ifVisible(view, id, context, () => releases.get(id, context))).value
     const files = new Map(
       [...release.files, ...Object.values(release.platforms)].map((file) => [file.filename, file.digest]),
     )
@@ -305,10 +305,10 @@ export class ProviderService {
    * The lock file hashes of a package. Downloads the archive if necessary.
    * @throws the same errors as `getDownload` and `getArchive`
    */
-  async getLockHashes(view: CallerView, id: PackageId, call: RequestContext): Promise<CacheResult<LockHashes>> {
-    const { sums } = (await this.getDownload(view, id, call)).value.checksums
-    const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, call)).value).entries
-    const { value: archive, outcome } = await this.getArchive(view, id, { call })
+  async getLockHashes(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<LockHashes>> {
+    const { sums } = (await this.getDownload(view, id, context)).value.checksums
+    const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, context)).value).entries
+    const { value: archive, outcome } = await this.getArchive(view, id, { call: context })
     // An archive with directory entries has two `h1:` hashes. Lock files use the last, which covers only the files.
     const h1 = (await this.hashArchive(archive)).findLast((hash) => hash.startsWith('h1:'))
     const zh = [...(files?.values() ?? [archive.digest])].map(toZhHash)
@@ -328,11 +328,11 @@ export class ProviderService {
   #ifVisible<T>(
     view: CallerView,
     id: ReleaseId | PackageId,
-    call: RequestContext,
+    context: RequestContext,
     work: () => Promise<CacheResult<T>>,
   ) {
     const item = toItemVersion(id)
-    return runIfVisible(view, item, call, () => runIfListedByParent(item, call, this.#parts, work))
+    return runIfVisible(view, item, context, () => runIfListedByParent(item, context, this.#parts, work))
   }
 }
 

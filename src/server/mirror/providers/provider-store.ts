@@ -43,7 +43,10 @@ export class ProviderStore {
     this.#inventory = inventory
   }
 
-  /** What is recorded of a version; every part of it may be missing. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * What is recorded of a version; every part of it may be missing.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   find(id: ReleaseId): Promise<ProviderVersionRecords> {
     return loadOnce(this.#versions, formatReleaseName(id), () => this.records.readVersion(id))
   }
@@ -56,12 +59,18 @@ export class ProviderStore {
     return this.#versions.peek(formatReleaseName(id)) ?? this.records.readVersion(id)
   }
 
-  /** The versions with at least one cached archive, ascending. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The versions with at least one cached archive, ascending.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async installableVersions(address: ProviderAddress): Promise<Version[]> {
     return sortVersions(await this.#installableSet(address))
   }
 
-  /** Set once a release of this provider was signed. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Set once a release of this provider was signed.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   findTrust(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
     return loadOnce(this.#trust, formatProviderAddress(address), () => this.records.readTrust(address))
   }
@@ -72,7 +81,10 @@ export class ProviderStore {
     this.#trust.set(formatProviderAddress(address), Promise.resolve(record))
   }
 
-  /** From then on, unsigned releases of the provider may be accepted again. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * From then on, unsigned releases of the provider may be accepted again.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async deleteTrust(address: ProviderAddress): Promise<void> {
     await this.#store.delete(getTrustRecordKey(address))
     this.#trust.delete(formatProviderAddress(address))

@@ -69,11 +69,11 @@ export class ReleaseCache {
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
    *   verification code if no platform could be authenticated
    */
-  get(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
-    return this.#parts.fleet.syncAndLookUp(id, call, () => this.#get(id, call))
+  get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
+    return this.#parts.fleet.syncAndLookUp(id, context, () => this.#get(id, context))
   }
 
-  async #get(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
+  async #get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
     const { providerStore, sources, now } = this.#parts
     const cached = await providerStore.find(id)
     const check = this.#checks.find(id)
@@ -88,25 +88,25 @@ export class ReleaseCache {
       if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
     }
 
-    return await this.#revalidate(id, call, { known, isFrozen: cached.frozen !== undefined })
+    return await this.#revalidate(id, context, { known, isFrozen: cached.frozen !== undefined })
   }
 
   async #revalidate(
     id: ReleaseId,
-    call: RequestContext,
+    context: RequestContext,
     { known, isFrozen }: { known: ReleaseState | undefined; isFrozen: boolean },
   ): Promise<CacheResult<ReleaseState>> {
     const { graceMs } = this.#parts.freshness()
     const check = this.#checks.find(id)
-    const flight = this.#checks.startCheck(id, { call, documents: 'needed' })
-    if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, call)
+    const flight = this.#checks.startCheck(id, { call: context, documents: 'needed' })
+    if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, context)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
     }
     // While platforms lack a response, there is no complete response to fall back to.
-    const maxWaitMs = known.unanswered === undefined ? graceMs - flight.ageMs : call.deadline.remainingMs()
-    if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, call)
+    const maxWaitMs = known.unanswered === undefined ? graceMs - flight.ageMs : context.deadline.remainingMs()
+    if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, context)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
     return this.#toResult({ known, failure: originTimeoutError(toOriginFetchTarget(id)), confirmedAt }, 'hit')
   }
@@ -115,10 +115,10 @@ export class ReleaseCache {
    * The metadata of one package. It is fetched from the origin if only the checksum is known so far.
    * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; any error from `get`
    */
-  async getPackage(id: PackageId, call: RequestContext): Promise<CacheResult<PackageWithRelease>> {
+  async getPackage(id: PackageId, context: RequestContext): Promise<CacheResult<PackageWithRelease>> {
     const name = formatPlatform(id.platform)
-    const result = await this.get(id, call)
-    const { release, problems } = await this.#ensurePackageMetadata(id, result, call)
+    const result = await this.get(id, context)
+    const { release, problems } = await this.#ensurePackageMetadata(id, result, context)
     const published = release.platforms[name]
     if (published !== undefined) return { ...result, value: { release, published } }
     const lastProblem = problems.get(name)
@@ -137,17 +137,17 @@ export class ReleaseCache {
   async #ensurePackageMetadata(
     id: PackageId,
     { value, reason }: CacheResult<ReleaseState>,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<ReleaseState> {
     const { sources, providerStore, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
-    if (value.inferred.has(name)) return await this.#checks.fetchPackageMetadata(id, call)
+    if (value.inferred.has(name)) return await this.#checks.fetchPackageMetadata(id, context)
     if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
     const { release, archives } = await providerStore.find(id)
     if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
     const key = formatReleaseName(id)
     if (isFresh(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
-    const known = (await this.#checks.confirm(id, call)) ?? value
+    const known = (await this.#checks.confirm(id, context)) ?? value
     if (known.release.platforms[name]?.derived) this.#unconfirmedAt.set(key, now())
     return known
   }
@@ -156,8 +156,8 @@ export class ReleaseCache {
    * Like `get`, but fetches the metadata of every platform, however fresh the release is.
    * @throws the same errors as `get`
    */
-  refresh(id: ReleaseId, call: RequestContext): Promise<CacheResult<ReleaseState>> {
-    return this.#waitForResponse(id, this.#checks.startCheck(id, { call, documents: 'all' }), call)
+  refresh(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
+    return this.#waitForResponse(id, this.#checks.startCheck(id, { call: context, documents: 'all' }), context)
   }
 
   /**

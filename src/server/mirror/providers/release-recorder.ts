@@ -118,7 +118,10 @@ export class ReleaseRecorder {
     return { known: toPartialReleaseState(next.release, offered, problems), at, unsaved, ...(changed && { changed }) }
   }
 
-  /** Records and freezes a release. @throws MirrorError `STORAGE_*` */
+  /**
+   * Records and freezes a release.
+   * @throws MirrorError `STORAGE_*`
+   */
   async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
     const { replacement, now } = this.#parts
     const { cached } = version

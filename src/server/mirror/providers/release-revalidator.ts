@@ -129,8 +129,8 @@ export class ReleaseRevalidator {
   }
 
   /** Fetches and records the metadata of a package that is known only by its digest, or joins a running fetch. */
-  async fetchPackageMetadata(id: PackageId, call: RequestContext): Promise<ReleaseState> {
-    const { hops, deadline, cancelSignal } = call
+  async fetchPackageMetadata(id: PackageId, context: RequestContext): Promise<ReleaseState> {
+    const { hops, deadline, cancelSignal } = context
     const running = this.#running.get(formatReleaseName(id))
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
     const { release } = await this.#parts.providerStore.find(id)
@@ -151,7 +151,7 @@ export class ReleaseRevalidator {
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
-      const again = this.startCheck(id, { call, documents: 'all' })
+      const again = this.startCheck(id, { call: context, documents: 'all' })
       return (await awaitOriginOrTimeout(again.done, deadline.signal, toOriginFetchTarget(id))).known
     }
     return (await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id))).known
@@ -161,11 +161,11 @@ export class ReleaseRevalidator {
    * Replaces a package's derived metadata with the origin's own, unless the origin is slow or down.
    * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and the full check then times out
    */
-  async confirm(id: PackageId, call: RequestContext): Promise<ReleaseState | undefined> {
+  async confirm(id: PackageId, context: RequestContext): Promise<ReleaseState | undefined> {
     const { done, ageMs } = this.#confirmations.run(
       formatPackageName(id),
-      (_, abandoned) => this.#confirm(id, { hops: call.hops, abandoned }),
-      call.cancelSignal,
+      (_, abandoned) => this.#confirm(id, { hops: context.hops, abandoned }),
+      context.cancelSignal,
     )
     if (!(await settledWithin(done, this.#parts.freshness().graceMs - ageMs))) return undefined
     const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
@@ -173,8 +173,8 @@ export class ReleaseRevalidator {
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
     return (
       await awaitOriginOrTimeout(
-        this.startCheck(id, { call, documents: 'all' }).done,
-        call.deadline.signal,
+        this.startCheck(id, { call: context, documents: 'all' }).done,
+        context.deadline.signal,
         toOriginFetchTarget(id),
       )
     ).known

@@ -73,11 +73,11 @@ export class UncompressedArchiveCache {
     view: CallerView,
     id: PackageId,
     digest: Sha256 | undefined,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<OpenBlob | StreamedCopy>> {
     if (digest === undefined) throw noCopyError(formatPackageName(id))
     // A purge may remove the original while its copy is rebuilt. The second attempt fetches it again.
-    const copy = (await this.#open(view, id, digest, call)) ?? (await this.#open(view, id, digest, call))
+    const copy = (await this.#open(view, id, digest, context)) ?? (await this.#open(view, id, digest, context))
     if (copy === undefined) throw noCopyError(formatPackageName(id))
     return copy
   }
@@ -91,11 +91,11 @@ export class UncompressedArchiveCache {
     view: CallerView,
     id: PackageId,
     digest: Sha256,
-    call: RequestContext,
+    context: RequestContext,
   ): Promise<CacheResult<OpenBlob | StreamedCopy> | undefined> {
     const name = formatPackageName(id)
     await using stack = new AsyncDisposableStack()
-    const original = stack.use((await this.#parts.providers.openArchive(view, id, call)).value)
+    const original = stack.use((await this.#parts.providers.openArchive(view, id, context)).value)
     if (original.digest !== digest) throw noCopyError(name)
     const stored = await this.#openStored(digest)
     if (stored !== undefined) return { value: stored, outcome: 'hit' }

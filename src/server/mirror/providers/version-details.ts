@@ -37,13 +37,15 @@ export class VersionDetailsCache {
   /**
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async get(id: ReleaseId, call: RequestContext): Promise<CacheResult<JsonObject>> {
+  async get(id: ReleaseId, context: RequestContext): Promise<CacheResult<JsonObject>> {
     const { sources, freshness } = this.#parts
     const { hostname } = id.address
     const name = formatReleaseName(id)
     const cached = await this.#find(id)
     if (cached !== undefined && sources.isSealed(hostname)) return { value: cached.value, outcome: 'hit' }
-    const refresh = createRefreshRequest(call, { name, hostname }, (abandoned) => this.#fetch(id, call.hops, abandoned))
+    const refresh = createRefreshRequest(context, { name, hostname }, (abandoned) =>
+      this.#fetch(id, context.hops, abandoned),
+    )
     const result = await this.#revalidator.get(name, cached, freshness(), refresh)
     if (isNotFoundError(result.reason)) throw result.reason
     return result

@@ -8,8 +8,8 @@ import type { UpstreamAvailability } from '../upstreams.ts'
 
 /** The version lists of one kind. */
 interface Lists<Address> {
-  list(address: Address, call: RequestContext): Promise<CacheResult<readonly Version[]>>
-  getVersion(id: { address: Address; version: Version }, call: RequestContext): Promise<unknown>
+  list(address: Address, context: RequestContext): Promise<CacheResult<readonly Version[]>>
+  getVersion(id: { address: Address; version: Version }, context: RequestContext): Promise<unknown>
 }
 
 /**
@@ -18,15 +18,15 @@ interface Lists<Address> {
  */
 export async function runIfListedByParent<Item extends ItemVersion, T>(
   item: Item,
-  call: RequestContext,
+  context: RequestContext,
   { lists, sources }: { lists: Lists<Item['address']>; sources: UpstreamAvailability },
   work: () => Promise<CacheResult<T>>,
 ): Promise<CacheResult<T>> {
   const parent = sources.parentOf?.(item.address.hostname)
   if (parent === undefined) return await work()
   try {
-    const listed = await lists.list(item.address, call)
-    if (!listed.value.includes(item.version)) await lists.getVersion(item, call)
+    const listed = await lists.list(item.address, context)
+    if (!listed.value.includes(item.version)) await lists.getVersion(item, context)
     return addValidityCondition(await work(), listed.isCurrent ?? never)
   } catch (error) {
     if (!isUnexplainedMiss(error)) throw error
@@ -34,7 +34,7 @@ export async function runIfListedByParent<Item extends ItemVersion, T>(
     const query = new URLSearchParams({ version: item.version })
     if (item.platform !== undefined) query.set('platform', formatPlatform(item.platform))
     const path = `${EXPLAIN_VERSION_PATH}${encodeURI(formatItemAddress(item))}?${query}`
-    await parent.assertHas(path, { signal: call.deadline.signal, hops: call.hops })
+    await parent.assertHas(path, { signal: context.deadline.signal, hops: context.hops })
     throw error
   }
 }

@@ -65,7 +65,7 @@ export class PolicyFilter implements VisibilityFilter {
 
   async list<Document>(
     item: ItemAddress,
-    call: RequestContext,
+    context: RequestContext,
     listing: FilterableVersionList<Document>,
   ): Promise<CacheResult<Document>> {
     const { provenance, report, now } = this.#parts
@@ -76,7 +76,7 @@ export class PolicyFilter implements VisibilityFilter {
     const versions = listing.getVersions(result.value)
     const unverified = new Set<Version>()
     const isFullyChecked =
-      result.outcome !== 'stale' && (await this.#checkLikelyVersions(item, versions, call, unverified))
+      result.outcome !== 'stale' && (await this.#checkLikelyVersions(item, versions, context, unverified))
     const isUnchanged = provenance.whileUnchanged()
     const violationsByVersion = await this.evaluateVersions(item, versions)
     const address = formatItemAddress(item)
@@ -110,20 +110,20 @@ export class PolicyFilter implements VisibilityFilter {
 
   async version<T>(
     item: ItemVersion,
-    call: RequestContext | undefined,
+    context: RequestContext | undefined,
     work: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>> {
     const { provenance, report, now } = this.#parts
     const addressViolations = this.evaluateAddress(item)
     this.#enforce(item, [...addressViolations, ...this.#evaluate(item, { version: item.version })])
     const required = getRequiredFacts(this.#enforced, item)
-    if (required !== undefined && call !== undefined) {
-      const facts = await this.#maskNotFound(item, provenance.get(item, { ...required, current: true }, call))
+    if (required !== undefined && context !== undefined) {
+      const facts = await this.#maskNotFound(item, provenance.get(item, { ...required, current: true }, context))
       this.#enforce(item, this.#evaluate(item, facts))
     }
     const { isCurrent, ...result } = await this.#maskNotFound(item, work())
     // A request never waits or fails for a report-only policy. The next request finds the facts in the cache.
-    if (call !== undefined && this.#enforced.length < this.#policies.length) void this.fetchProvenance(item, call)
+    if (context !== undefined && this.#enforced.length < this.#policies.length) void this.fetchProvenance(item, context)
     const isUnchanged = provenance.whileUnchanged()
     try {
       // The work may have fetched the release again, now with another signature.
@@ -164,10 +164,10 @@ export class PolicyFilter implements VisibilityFilter {
   }
 
   /** Fetches the dates and signers that `evaluateVersions` needs, until the deadline. Never rejects. */
-  async fetchProvenance(item: ItemVersion, call: RequestContext): Promise<void> {
+  async fetchProvenance(item: ItemVersion, context: RequestContext): Promise<void> {
     const required = getRequiredFacts(this.#policies, item)
     if (required !== undefined)
-      await settledWithin(this.#parts.provenance.get(item, required, call), call.deadline.remainingMs())
+      await settledWithin(this.#parts.provenance.get(item, required, context), context.deadline.remainingMs())
   }
 
   /** The violations of a provider or module as a whole. Reports nothing. */
@@ -192,7 +192,10 @@ export class PolicyFilter implements VisibilityFilter {
     return new Map(known.map((facts) => [facts.version, this.#evaluate(item, facts)]))
   }
 
-  /** The versions that pass a minimum age only because no date is known. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The versions that pass a minimum age only because no date is known.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async listUndated(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
     const dated = versions.filter((version) => getRequiredFacts(this.#policies, { ...item, version })?.age)
     const known = dated.length > 0 ? await this.#parts.provenance.find(item, dated) : []
@@ -208,7 +211,7 @@ export class PolicyFilter implements VisibilityFilter {
   async #checkLikelyVersions(
     item: ItemAddress,
     versions: readonly Version[],
-    call: RequestContext,
+    context: RequestContext,
     unverified: Set<Version>,
   ): Promise<boolean> {
     const { provenance, sources } = this.#parts
@@ -216,10 +219,10 @@ export class PolicyFilter implements VisibilityFilter {
       return true
     const candidates = versions.filter((version) => !this.#evaluate(item, { version }).some(isViolationEnforced))
     const waiting = findWaiting(await this.evaluateVersions(item, candidates)).map(({ version }) => version)
-    return await checkLikelyChosenVersions({ candidates, waiting }, call, async (version) => {
+    return await checkLikelyChosenVersions({ candidates, waiting }, context, async (version) => {
       const required = getRequiredFacts(this.#enforced, { ...item, version })
       if (required === undefined) return 'passes'
-      const facts = await provenance.get({ ...item, version }, required, call).catch((error: unknown) => {
+      const facts = await provenance.get({ ...item, version }, required, context).catch((error: unknown) => {
         if (isVerificationError(error)) unverified.add(version)
         throw error
       })

@@ -35,7 +35,7 @@ const BACK_OFF_MS = 10_000
 export interface VersionMetadataSource {
   peekList(): Promise<CachedVersionListState<OriginVersionList>>
   /** See `VersionListCache.getVersion`. */
-  getListed(version: Version, call: RequestContext): Promise<{ readonly spelling: string }>
+  getListed(version: Version, context: RequestContext): Promise<{ readonly spelling: string }>
   /** True if the files of this version can no longer change, because a copy was cached. */
   isCached(version: Version): Promise<boolean>
   /** The registry's description of a version; undefined if the origin is sealed. */
@@ -43,7 +43,7 @@ export interface VersionMetadataSource {
   /** Only for signed kinds: the recorded releases among these versions. */
   findReleases?(versions: readonly Version[]): Promise<Map<Version, ReleaseRecord | undefined>>
   /** Only for signed kinds: as `ReleaseCache.get`. */
-  getRelease?(version: Version, call: RequestContext): Promise<ReleaseRecord>
+  getRelease?(version: Version, context: RequestContext): Promise<ReleaseRecord>
 }
 
 export interface VersionProvenanceLookupParts {
@@ -74,14 +74,20 @@ export class VersionProvenanceLookup {
     this.#parts = parts
   }
 
-  /** What is known without querying the origin, in the order of `versions`. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * What is known without querying the origin, in the order of `versions`.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async find(item: ItemAddress, versions: readonly Version[]): Promise<VersionProvenance[]> {
     const dates = await this.#findDates(item)
     const releases = await dispatchByItemKind(this.#parts.kinds, item).findReleases?.(versions)
     return versions.map((version) => toProvenance(version, dates, releases?.get(version)))
   }
 
-  /** The date that the registry gave, if it is known. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The date that the registry gave, if it is known.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async findPublished(item: ItemVersion): Promise<number | undefined> {
     return (await this.#findDates(item)).publishedAt(item.version) ?? undefined
   }
@@ -91,23 +97,23 @@ export class VersionProvenanceLookup {
    * @throws the same errors as `ReleaseCache.get` and `VersionListCache.getVersion`; only `STORAGE_FAILED` if the
    *   version is cached
    */
-  async get(item: ItemVersion, required: RequiredVersionFacts, call: RequestContext): Promise<VersionProvenance> {
+  async get(item: ItemVersion, required: RequiredVersionFacts, context: RequestContext): Promise<VersionProvenance> {
     const source = dispatchByItemKind(this.#parts.kinds, item)
     const isCached = await source.isCached(item.version)
     let release = (await source.findReleases?.([item.version]))?.get(item.version)
     const isSealed = this.#parts.sources.isSealed(item.address.hostname)
-    const dateFetch = required.age && !isSealed ? await this.#startDateFetch(item, call, isCached) : undefined
+    const dateFetch = required.age && !isSealed ? await this.#startDateFetch(item, context, isCached) : undefined
     if (dateFetch !== undefined)
       await settledWithin(dateFetch.done, (isCached ? GRACE_MS : MAX_WAIT_MS) - dateFetch.ageMs)
     const dates = await this.#findDates(item)
     const needsSignature = required.signers || typeof dates.publishedAt(item.version) !== 'number'
     if (needsSignature && (release === undefined || (required.current && !isCached))) {
-      release = await source.getRelease?.(item.version, call)
+      release = await source.getRelease?.(item.version, context)
     }
     const facts = toProvenance(item.version, dates, release)
     if (dateFetch === undefined || isCached || facts.releasedAt !== 0) return facts
     // A version without any date counts as old, and an outage must not cause that.
-    const failure = await awaitOriginOrTimeout(dateFetch.done, call.deadline.signal, {
+    const failure = await awaitOriginOrTimeout(dateFetch.done, context.deadline.signal, {
       name: formatAddressAndVersion(item),
       hostname: item.address.hostname,
     })
@@ -128,17 +134,17 @@ export class VersionProvenanceLookup {
   }
 
   /** Undefined if the registry has responded before. `done` gives the reason if it fails to respond. */
-  async #startDateFetch(item: ItemVersion, call: RequestContext, isCached: boolean) {
+  async #startDateFetch(item: ItemVersion, context: RequestContext, isCached: boolean) {
     const { kinds, now } = this.#parts
     // A version that the last list did not have gets the time of its appearance here.
-    if (!isCached) await dispatchByItemKind(kinds, item).getListed(item.version, call)
+    if (!isCached) await dispatchByItemKind(kinds, item).getListed(item.version, context)
     if ((await this.#findDates(item)).publishedAt(item.version) !== undefined) return undefined
     const name = formatAddressAndVersion(item)
     return this.#flights.run(name, async () => {
       const failure = this.#failures.get(name)
       if (failure !== undefined && isFresh(now() - failure.at, BACK_OFF_MS)) return failure.error
       try {
-        await this.#fetchDate(item, call)
+        await this.#fetchDate(item, context)
         return undefined
       } catch (error) {
         if (!isMirrorError(error)) throw error

@@ -104,10 +104,10 @@ export class CatalogDetailsReader {
     ]
     const uncached = items.filter((item) => !isCatalogItemCached(item) && getCatalogItemVersion(item) === version)
     if (uncached.length === 0) return rows
-    const call = createInternalContext(WAIT_MS)
+    const context = createInternalContext(WAIT_MS)
     const release = await dispatchByItemKind(this.#parts.kinds, parseFullItemAddress(address)).getRelease?.(
       version,
-      call,
+      context,
     )
     for (const item of uncached) {
       const platform = getCatalogItemPlatform(item)

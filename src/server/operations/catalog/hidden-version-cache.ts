@@ -44,16 +44,16 @@ export class HiddenVersionCache {
    */
   async evaluate(filter: PolicyFilter, group: CatalogEntry): Promise<ReadonlySet<Version>> {
     const item = parseFullItemAddress(group.address)
-    const call = createInternalContext(LOOKUP_TIMEOUT_MS)
+    const context = createInternalContext(LOOKUP_TIMEOUT_MS)
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would allow them.
     const unknown = [...new Set(group.items.filter((each) => !isCatalogItemCached(each)).map(getCatalogItemVersion))]
     // The version list has all dates. Only signers must be looked up for each version.
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
-      if (call.deadline.remainingMs() > 0) await filter.fetchProvenance({ ...item, version }, call)
+      if (context.deadline.remainingMs() > 0) await filter.fetchProvenance({ ...item, version }, context)
     }
     // As in a client's version list, a version stays visible until its signer is known. A later run looks up more.
-    let validUntil = this.#now() + (call.deadline.remainingMs() > 0 ? TTL_MS : RETRY_MS)
+    let validUntil = this.#now() + (context.deadline.remainingMs() > 0 ? TTL_MS : RETRY_MS)
     for (const [version, violations] of await filter.evaluateVersions(item, [
       ...new Set(group.items.map(getCatalogItemVersion)),
     ])) {

@@ -7,7 +7,10 @@ export interface JobHandler<Request> {
   readonly kind: JobKindName
   /** Parses a stored request after a restart. */
   readonly request: z.ZodType<Request>
-  /** Rejects a request that can only fail, before the job is created. @throws MirrorError with the reason */
+  /**
+   * Rejects a request that can only fail, before the job is created.
+   * @throws MirrorError with the reason
+   */
   check?(request: Request): Promise<void>
   /**
    * Runs the job. A problem with one item becomes that item's outcome. An exception fails the whole job, unless

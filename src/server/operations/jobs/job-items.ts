@@ -47,7 +47,10 @@ export class JobItemList {
     return this.#items.values()
   }
 
-  /** False if the item exists already. @throws MirrorError `REQUEST_INVALID` beyond 100,000 items */
+  /**
+   * False if the item exists already.
+   * @throws MirrorError `REQUEST_INVALID` beyond 100,000 items
+   */
   add({ item, totalBytes }: { readonly item: string; readonly totalBytes?: number }): boolean {
     if (this.#indexes.has(item)) return false
     this.#put({ item, outcome: null, bytes: 0, ...(totalBytes === undefined ? {} : { totalBytes }) })

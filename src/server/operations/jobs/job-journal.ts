@@ -81,7 +81,10 @@ export class JobJournalStore {
     this.#log = log
   }
 
-  /** The ids of all jobs, in any order. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The ids of all jobs, in any order.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async ids(): Promise<string[]> {
     const names = await this.#store.journals()
     return names.filter((name) => name.startsWith(JOURNAL_PREFIX)).map(getJobIdFromJournalName)
@@ -95,7 +98,10 @@ export class JobJournalStore {
     return this.#store.journal(JOURNAL_PREFIX + id)
   }
 
-  /** Durable when it resolves. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Durable when it resolves.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   async create(created: ReadonlyJob, request: unknown): Promise<void> {
     await using journal = await this.open(created.id)
     await journal.append({ format: 1, job: created, request })
@@ -112,7 +118,10 @@ export class JobJournalStore {
     }
   }
 
-  /** The items of a job that has ended. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The items of a job that has ended.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async items(id: string): Promise<readonly ReadonlyJobItem[]> {
     await using journal = await this.open(id)
     return (await readJobJournal(journal)).items
@@ -164,7 +173,10 @@ export async function readJobJournal(
   return { job: first.job, request: first.request, items, startedAt, cancelledAt }
 }
 
-/** Replaces all entries by the final state of the job. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+/**
+ * Replaces all entries by the final state of the job.
+ * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+ */
 export async function writeFinalJobState(
   journal: Journal,
   ended: ReadonlyJob,

@@ -52,7 +52,10 @@ export class JobQueue {
     this.#beginNext()
   }
 
-  /** Resolves when all work of the job has stopped. Does nothing if it has ended. @throws MirrorError `STORAGE_*` */
+  /**
+   * Resolves when all work of the job has stopped. Does nothing if it has ended.
+   * @throws MirrorError `STORAGE_*`
+   */
   async cancel(live: LiveJob): Promise<void> {
     const running = this.#running.get(live.id)
     if (running === undefined) return await this.#cancelWaiting(live)

@@ -160,7 +160,10 @@ export class JobScheduler {
     return (await this.#itemsOf(id)).page(query)
   }
 
-  /** All items of a job. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  /**
+   * All items of a job.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
+   */
   async itemsOf(id: string): Promise<ReadonlyJobItem[]> {
     return [...(await this.#itemsOf(id)).all()]
   }

@@ -19,7 +19,7 @@ export type VersionAndPlatform = Pick<ItemVersion, 'version' | 'platform'>
 /** Everything that differs by kind when operators and jobs work on one address. Policies do not apply here. */
 export interface AddressOperations extends VersionMetadataSource {
   /** See `VersionListCache.fetch`. */
-  fetchList(call: RequestContext): Promise<OriginVersionList>
+  fetchList(context: RequestContext): Promise<OriginVersionList>
   /** The versions that clients can install from the cache, ascending. */
   cachedVersions(): Promise<Version[]>
   /** Facts about the address itself, which every explanation includes. */
@@ -41,7 +41,7 @@ export interface AddressOperations extends VersionMetadataSource {
   /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */
   restore(part: VersionAndPlatform, leaving: AbortSignal): Promise<void>
   /** Fetches what policies need to check an item before it is prefetched. */
-  preparePrefetch?(part: VersionAndPlatform, call: RequestContext): Promise<void>
+  preparePrefetch?(part: VersionAndPlatform, context: RequestContext): Promise<void>
   /** As `PrefetchSource.fetch`. */
   prefetch(part: VersionAndPlatform, options: { maxBytes: number; shutdown: AbortSignal }): Promise<PrefetchResult>
   /** `isFirst`: the export has no other item of this version yet. Undefined if a record or file is missing. */

@@ -18,7 +18,10 @@ export class HashingRateLimiter {
     this.#signal = signal
   }
 
-  /** Await this after hashing `bytes`. @throws the reason of the signal */
+  /**
+   * Await this after hashing `bytes`.
+   * @throws the reason of the signal
+   */
   async throttle(bytes: number): Promise<void> {
     this.#signal.throwIfAborted()
     const now = performance.now()

@@ -50,7 +50,10 @@ export class PrefetchTracker {
     this.#used = stored?.used ?? 0
   }
 
-  /** Starts from zero if the record is missing or damaged. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Starts from zero if the record is missing or damaged.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   static async load(parts: PrefetchTrackerParts): Promise<PrefetchTracker> {
     return new PrefetchTracker(parts, Stored.safeParse(await parts.records.get(RECORD)).data)
   }
@@ -122,7 +125,10 @@ export class PrefetchTracker {
     }
   }
 
-  /** Calls that come during a write share the next one. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Calls that come during a write share the next one.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   save(): Promise<void> {
     this.#nextSave ??= this.#lastSave.then(() => this.#write())
     this.#lastSave = this.#nextSave.catch(() => undefined)

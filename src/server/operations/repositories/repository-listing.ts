@@ -19,7 +19,10 @@ export interface RepositoryListingFilter {
   readonly limit: number
 }
 
-/** One page of repositories, sorted by name. @throws MirrorError `INVALID_ADDRESS`, `STORAGE_FAILED` */
+/**
+ * One page of repositories, sorted by name.
+ * @throws MirrorError `INVALID_ADDRESS`, `STORAGE_FAILED`
+ */
 export async function listRepositories(
   parts: RepositoryParts,
   query: RepositoryListingFilter,
@@ -33,7 +36,10 @@ export async function listRepositories(
   return { ...page, items }
 }
 
-/** Selects from repositories that are sorted by name. @throws MirrorError `INVALID_ADDRESS` */
+/**
+ * Selects from repositories that are sorted by name.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
 export function paginateRepositories<Copy extends NamedRepositoryCopy>(
   copies: readonly Copy[],
   { address, origin, q = '', after = '', limit }: RepositoryListingFilter,

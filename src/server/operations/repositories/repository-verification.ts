@@ -15,7 +15,10 @@ export interface VerifyRepositoryOptions extends RepositoryIntegrityCheckOptions
   readonly observer?: ScrubObserver | undefined
 }
 
-/** Checks a repository for damage. @throws the reason of the signal */
+/**
+ * Checks a repository for damage.
+ * @throws the reason of the signal
+ */
 export async function verifyRepository(
   { copies, space, source, updates, sources, log }: RepositoryParts,
   { name, address, bytes }: NamedRepositoryCopy,

@@ -50,7 +50,10 @@ export interface VerificationFileCollector {
   collect(blob: ExportBlobEntry): Promise<boolean>
 }
 
-/** Reads the records of one kind; undefined for others. @throws MirrorError `REQUEST_INVALID` */
+/**
+ * Reads the records of one kind; undefined for others.
+ * @throws MirrorError `REQUEST_INVALID`
+ */
 export type ImportRecordReader = (entry: ExportRecordEntry) => ItemToImport | VerificationFileCollector | undefined
 
 /** An extra key of a record in an export. Versions of the program that do not know it ignore it. */

@@ -59,7 +59,10 @@ export class ImportImpactReporter {
     this.#signal = signal
   }
 
-  /** Call it before a version is imported. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Call it before a version is imported.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async beforeVersion(item: ItemVersion): Promise<void> {
     if (item.kind === 'module') await this.beforeRefs(formatItemName(item))
     const review = await this.#open(formatItemAddress(item))
@@ -70,7 +73,10 @@ export class ImportImpactReporter {
     if (!versions.includes(item.version)) await this.#begin(review, choices)
   }
 
-  /** Call it before a repository is imported. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Call it before a repository is imported.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async beforeRefs(name: string): Promise<void> {
     const review = await this.#open(name)
     // A damaged copy served nothing, and the import repairs it.

@@ -17,7 +17,10 @@ export interface CacheImporterParts {
   /** Records the time from which a version's age counts. */
   readonly recordReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
-  /** Called before a version is cached. @throws MirrorError why it must not be cached here */
+  /**
+   * Called before a version is cached.
+   * @throws MirrorError why it must not be cached here
+   */
   readonly beforeVersion?: (item: ItemVersion) => Promise<void>
   /**
    * Undefined outside a fleet. `exchange` first applies any purge that this replica has missed, so that the purge

@@ -77,14 +77,14 @@ export interface RequirementCheckParts {
 export async function checkInitRequirement(
   view: CallerView,
   requirement: FailedInitRequirement,
-  call: RequestContext,
+  context: RequestContext,
   parts: RequirementCheckParts,
 ): Promise<Version> {
   const { item, constraint, platform } = requirement
   const address = formatItemAddress(item)
   const wanted = formatVersionConstraint(constraint) || '(any release)'
   const name = `${address} ${wanted}`
-  const offered = await listVersions(view, item, call, parts).catch(async (error: unknown) => {
+  const offered = await listVersions(view, item, context, parts).catch(async (error: unknown) => {
     // If all versions are too new, the error names the next one, which may not be the one that is needed.
     if (isTooNewError(error)) return { value: [], reason: undefined }
     if (!isMirrorError(error)) throw error
@@ -92,18 +92,18 @@ export async function checkInitRequirement(
       error,
       name,
       view,
-      error.code === 'NOT_CACHED' ? await suggestAlternativeAddress(view, requirement, call, parts) : '',
+      error.code === 'NOT_CACHED' ? await suggestAlternativeAddress(view, requirement, context, parts) : '',
     )
   })
   const version = newestMatchingVersion(offered.value, constraint)
   if (version !== undefined) {
     if (item.kind === 'provider' && platform !== undefined)
-      await checkPackage(view, { address: item.address, version, platform }, requirement.hashes, call, parts)
+      await checkPackage(view, { address: item.address, version, platform }, requirement.hashes, context, parts)
     return version
   }
   const isSealed = parts.sources.isSealed(item.address.hostname)
   const nearest = formatNearestVersions(offered.value, constraint)
-  const denial = await findDenial(view, requirement, call, parts)
+  const denial = await findDenial(view, requirement, context, parts)
   if (denial !== undefined) throw denied(denial, denial.isSample ? name : formatAddressAndVersion(denial.item), nearest)
   // The list is outdated.
   if (offered.reason !== undefined) throw withAdvice(offered.reason, name, view)
@@ -112,7 +112,7 @@ export async function checkInitRequirement(
     throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
   }
   if (isSealed) {
-    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestAlternativeAddress(view, requirement, call, parts)}`
+    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestAlternativeAddress(view, requirement, context, parts)}`
     throw new MirrorError('NOT_CACHED', message, { item: name })
   }
   const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, or try again later if it was just released.`
@@ -164,7 +164,7 @@ function withAdvice(error: MirrorError, name: string, { filter }: CallerView, hi
 async function suggestAlternativeAddress(
   view: CallerView,
   { item, constraint }: FailedInitRequirement,
-  call: RequestContext,
+  context: RequestContext,
   parts: RequirementCheckParts,
 ): Promise<string> {
   const { hostname } = item.address
@@ -176,7 +176,7 @@ async function suggestAlternativeAddress(
     ...hosts.map((host) => parseFullItemAddress(formatItemAddress(item).replace(hostname, host))),
   ]
   for (const alternative of alternatives.filter(({ address }) => parts.sources.isSealed(address.hostname))) {
-    const { value = [] } = (await listVersions(view, alternative, call, parts).catch(() => undefined)) ?? {}
+    const { value = [] } = (await listVersions(view, alternative, context, parts).catch(() => undefined)) ?? {}
     if (newestMatchingVersion(value, constraint) === undefined) continue
     const why =
       alternative.address.hostname === hostname
@@ -190,22 +190,24 @@ async function suggestAlternativeAddress(
 function listVersions(
   view: CallerView,
   { kind, address }: ItemAddress,
-  call: RequestContext,
+  context: RequestContext,
   { providers, modules }: RequirementCheckParts,
 ): Promise<CacheResult<readonly Version[]>> {
-  return kind === 'provider' ? providers.listVersions(view, address, call) : modules.listVersions(view, address, call)
+  return kind === 'provider'
+    ? providers.listVersions(view, address, context)
+    : modules.listVersions(view, address, context)
 }
 
 /** The hidden version that explains best why nothing matches: one that only has to wait, or else the newest. */
 async function findDenial(
   view: CallerView,
   { item, constraint }: FailedInitRequirement,
-  call: RequestContext,
+  context: RequestContext,
   parts: RequirementCheckParts,
 ): Promise<Denial | undefined> {
   const { filter } = view
   if (!filter?.isEnforced) return undefined
-  const { value: all } = await listVersions({ ...view, filter: undefined }, item, call, parts)
+  const { value: all } = await listVersions({ ...view, filter: undefined }, item, context, parts)
   const allowed = filter.narrowConstraint(item, constraint)
   // A sealed mirror does not know which other versions exist. If the policy would allow one, it is only missing.
   const mayBeMissing = allowed !== undefined && parts.sources.isSealed(item.address.hostname)
@@ -235,19 +237,19 @@ async function checkPackage(
   view: CallerView,
   id: PackageId,
   locked: readonly string[],
-  call: RequestContext,
+  context: RequestContext,
   { providers, sources }: RequirementCheckParts,
 ): Promise<void> {
   const name = formatAddressAndVersion({ ...id, kind: 'provider' })
   const platform = formatPlatform(id.platform)
   if (sources.isSealed(id.address.hostname)) {
-    const cached = (await providers.listPackages(view, id, call)).value.map((each) => formatPlatform(each.platform))
+    const cached = (await providers.listPackages(view, id, context)).value.map((each) => formatPlatform(each.platform))
     const message = `${name} is not on this sealed mirror for ${platform}, only for ${cached.join(', ')}. ${ASK_FOR_IMPORT}`
     if (!cached.includes(platform))
       throw new MirrorError('NOT_CACHED', message, { item: formatItemName({ ...id, kind: 'provider' }) })
   }
   if (locked.length === 0) return
-  const hashes = await providers.hashArchive((await providers.getArchive(view, id, { call })).value)
+  const hashes = await providers.hashArchive((await providers.getArchive(view, id, { call: context })).value)
   if (hashes.some((hash) => locked.includes(hash))) return
   const reason = `${name} for ${platform} matches no hash in ${LOCK_FILE_NAME}`
   const message = `${reason}. If that file was written on another platform, run "terramirror lock --platform ${platform}" and commit the result.`

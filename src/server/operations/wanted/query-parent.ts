@@ -16,7 +16,10 @@ interface ParentRequest {
   readonly hops: readonly string[]
 }
 
-/** Does nothing without a parent. @throws MirrorError `ORIGIN_NOT_ALLOWED`; the parent's error */
+/**
+ * Does nothing without a parent.
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`; the parent's error
+ */
 export async function queryParentForItem(
   view: CallerView,
   item: ItemAddress,

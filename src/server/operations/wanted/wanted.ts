@@ -90,7 +90,10 @@ export class WantedListTracker {
     return line
   }
 
-  /** What is still missing, sorted by line. Forgets what has arrived. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+  /**
+   * What is still missing, sorted by line. Forgets what has arrived.
+   * @throws MirrorError `STORAGE_*`, `BUCKET_*`
+   */
   async list(signal: AbortSignal): Promise<WantedItem[]> {
     const { clientView, now } = this.#parts
     const all = await this.#read()
@@ -114,7 +117,10 @@ export class WantedListTracker {
     })).sort((a, b) => (a.line < b.line ? -1 : 1))
   }
 
-  /** Forgets the entries behind these lines, or all entries. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+  /**
+   * Forgets the entries behind these lines, or all entries.
+   * @throws MirrorError `STORAGE_*`, `BUCKET_*`
+   */
   async clear(lines?: readonly string[]): Promise<void> {
     if (lines === undefined) return await this.#update(() => true)
     const named = new Set(lines)

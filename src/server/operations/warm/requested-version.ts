@@ -20,7 +20,10 @@ export interface RequestedVersion {
 /** The newest version that is not a pre-release. */
 export const LATEST_STABLE_VERSION: RequestedVersion = { text: 'latest', constraint: ANY_VERSION }
 
-/** Parses `latest`, an exact version or a constraint. @throws MirrorError `CONSTRAINT_INVALID` */
+/**
+ * Parses `latest`, an exact version or a constraint.
+ * @throws MirrorError `CONSTRAINT_INVALID`
+ */
 export function parseRequestedVersion(text: string, kind: VersionConstraintKind): RequestedVersion {
   if (text.trim() === LATEST_STABLE_VERSION.text) return LATEST_STABLE_VERSION
   const constraint = kind === 'provider' ? parseVersionConstraint(text) : parseModuleVersionConstraint(text)

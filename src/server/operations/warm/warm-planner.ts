@@ -129,7 +129,10 @@ export class WarmPlanner implements WarmStrategy {
     this.#put(cached ? { item: name, outcome: 'held', size: cached.size } : { item: name, outcome: 'fetch' })
   }
 
-  /** `size` is undefined if the module or repository is not cached. @throws MirrorError `NOT_CACHED` */
+  /**
+   * `size` is undefined if the module or repository is not cached.
+   * @throws MirrorError `NOT_CACHED`
+   */
   #putModule(host: string, item: string, size: number | undefined): void {
     const { sources, follows } = this.#parts
     if (size === undefined && sources.isSealed(host)) throw notCachedError(item)

@@ -84,7 +84,10 @@ export class FleetChangeFeed {
     await this.#records.update(KEY, ChangesSchema, (changes) => (changes ? undefined : first)).catch(skipInvalidRecord)
   }
 
-  /** Passes new entries to their followers. @throws MirrorError `BUCKET_*`, `STORAGE_*`; what followers throw */
+  /**
+   * Passes new entries to their followers.
+   * @throws MirrorError `BUCKET_*`, `STORAGE_*`; what followers throw
+   */
   poll(): Promise<void> {
     return this.#serial.run('poll', async () => {
       await this.#send()

@@ -2,7 +2,10 @@ import { PassThrough } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Bucket } from './bucket.ts'
 
-/** The bytes of a large object; none if there is no such object. @throws MirrorError `BUCKET_*` while they are read */
+/**
+ * The bytes of a large object; none if there is no such object.
+ * @throws MirrorError `BUCKET_*` while they are read
+ */
 export async function* streamBucketObject(bucket: Bucket, name: string): AsyncIterable<Buffer> {
   const chunks = new PassThrough()
   bucket

@@ -15,7 +15,10 @@ export class RecordGenerationTracker {
     this.#log = log
   }
 
-  /** 0 for a record that was never seen. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * 0 for a record that was never seen.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async get(key: RecordKey): Promise<number> {
     const known = this.#recent.get(key.join('\0')) ?? (await this.#state.get(['generations', ...key]))
     return typeof known === 'number' ? known : 0

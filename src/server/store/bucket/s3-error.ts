@@ -42,7 +42,10 @@ export interface FailedS3Request {
   readonly hasCredentials: boolean
 }
 
-/** Turns the error for an object that does not exist into undefined. @throws any other error */
+/**
+ * Turns the error for an object that does not exist into undefined.
+ * @throws any other error
+ */
 export function ignoreMissingObject(error: AwsSdkError): undefined {
   if (error.$metadata?.httpStatusCode !== 404 || error.name === 'NoSuchBucket') throw error
 }

@@ -60,7 +60,10 @@ export class SignedRecordStore {
     this.#parts = parts
   }
 
-  /** Undefined if there is none. @throws MirrorError `BUCKET_RECORD_INVALID` */
+  /**
+   * Undefined if there is none.
+   * @throws MirrorError `BUCKET_RECORD_INVALID`
+   */
   async read<T>(key: RecordKey, schema: z.ZodType<T>): Promise<T | undefined> {
     const { content, problem } = await this.#find(key, schema)
     if (problem !== undefined) throw problem
@@ -179,7 +182,10 @@ export class SignedRecordStore {
   }
 }
 
-/** For `catch`: skips an invalid record, which has been reported already. @throws any other error */
+/**
+ * For `catch`: skips an invalid record, which has been reported already.
+ * @throws any other error
+ */
 export function skipInvalidRecord(error: unknown): undefined {
   if (!isMirrorError(error) || !error.is('BUCKET_RECORD_INVALID')) throw error
 }

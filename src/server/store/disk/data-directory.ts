@@ -41,11 +41,20 @@ export interface DataDirectory extends AsyncDisposable {
    * @throws MirrorError `STORAGE_FAILED`
    */
   openJournal(name: string): Promise<Journal>
-  /** Bytes that this process may still write to the file system. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Bytes that this process may still write to the file system.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   freeBytes(): Promise<number>
-  /** The number and size of damaged files in the quarantine. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The number and size of damaged files in the quarantine.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   measureQuarantine(): Promise<{ readonly files: number; readonly bytes: number }>
-  /** Deletes a damaged blob. False if the quarantine does not have it. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes a damaged blob. False if the quarantine does not have it.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   deleteQuarantined(digest: string): Promise<boolean>
   /** Absolute. */
   readonly dataDir: string
@@ -122,7 +131,10 @@ export async function findDataDirectory(path: string): Promise<string | undefine
   return dirname(path) === path ? undefined : findDataDirectory(dirname(path))
 }
 
-/** Undefined in a new directory. @throws MirrorError `CONFIGURATION` for another format */
+/**
+ * Undefined in a new directory.
+ * @throws MirrorError `CONFIGURATION` for another format
+ */
 async function readFormat(dataDir: string): Promise<number | undefined> {
   const file = join(dataDir, 'format')
   const text = await fallbackIfMissing(readFile(file, 'utf8'), undefined)

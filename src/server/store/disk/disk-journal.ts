@@ -48,7 +48,10 @@ export class DiskJournal implements Journal {
     this.#size = size
   }
 
-  /** Opens the journal. Writes nothing yet. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Opens the journal. Writes nothing yet.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   static async open(options: DiskJournalOptions): Promise<DiskJournal> {
     const size = await withStorageErrors('read', options.path, () => fallbackIfMissing(findEnd(options.path), 0))
     return new DiskJournal(options, size)

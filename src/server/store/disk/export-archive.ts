@@ -20,7 +20,10 @@ const MAX_RECORD_BYTES = 4_000_000
 
 type Content = TarEntry['content']
 
-/** Packs entries as fast as the result is read. @throws what `entries` throws */
+/**
+ * Packs entries as fast as the result is read.
+ * @throws what `entries` throws
+ */
 export function packExportArchive(entries: AsyncIterable<ExportEntry>): AsyncGenerator<Uint8Array, void, undefined> {
   return packTar(toFiles(entries))
 }

@@ -37,7 +37,10 @@ export class DiskTempWorkspace implements AsyncDisposable {
     this.path = path
   }
 
-  /** Runs work in this directory, and converts system errors. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Runs work in this directory, and converts system errors.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()

@@ -177,7 +177,10 @@ async function signInWithToken(context: Context<ConsoleEnv>, signIn: ConsoleSign
   return signIn.withToken(context, form.get('token')?.trim() ?? '', next)
 }
 
-/** The fields of a form that this console has rendered for this session. @throws MirrorError `REQUEST_INVALID` */
+/**
+ * The fields of a form that this console has rendered for this session.
+ * @throws MirrorError `REQUEST_INVALID`
+ */
 async function readForm(context: Context<ConsoleEnv>): Promise<URLSearchParams> {
   assertSameOrigin(context.env.incoming)
   const form = new URLSearchParams(await context.req.text())

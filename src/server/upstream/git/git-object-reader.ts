@@ -29,7 +29,10 @@ export class GitObjectReader implements AsyncDisposable {
     this.#options = { ...bareRepositoryContext(gitDir, env), signal }
   }
 
-  /** All files, links and submodules of a commit. @throws GitFailed; MirrorError `MODULE_INVALID` */
+  /**
+   * All files, links and submodules of a commit.
+   * @throws GitFailed; MirrorError `MODULE_INVALID`
+   */
   async list(
     commit: string,
     maxFiles: number,

@@ -21,7 +21,10 @@ type GitOptions = GitProcessContext & { readonly signal: AbortSignal }
 
 /** A running `git`. Disposing kills it and the processes that it started, and waits for its end. */
 export interface GitProcess extends AsyncDisposable {
-  /** Its standard output, which is complete only if `exit` says so. @throws the reason of the signal */
+  /**
+   * Its standard output, which is complete only if `exit` says so.
+   * @throws the reason of the signal
+   */
   readonly output: AsyncIterableIterator<Buffer>
   /**
    * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it crashed or was killed

@@ -38,7 +38,10 @@ export interface GitFetchSessionParts {
   readonly opened: AsyncDisposableStack
   readonly signal: AbortSignal
   readonly limits: ModuleSizeLimits
-  /** Checks a submodule before it is fetched. @throws MirrorError */
+  /**
+   * Checks a submodule before it is fetched.
+   * @throws MirrorError
+   */
   readonly assertAllowed: (source: GitModuleSource) => void
 }
 

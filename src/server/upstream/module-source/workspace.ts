@@ -11,6 +11,9 @@ export interface TempWorkspace extends AsyncDisposable {
 
 /** Creates temporary directories. If the process is killed, the next start deletes what is left of them. */
 export interface TempWorkspaceFactory {
-  /** The caller disposes of it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * The caller disposes of it.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   create(): Promise<TempWorkspace>
 }

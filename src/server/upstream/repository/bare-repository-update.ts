@@ -38,7 +38,10 @@ const NO_REDIRECTS = ['-c', 'http.followRedirects=false'] as const
 /** The errors of git and Gerrit for a commit that a host does not have, or does not serve by its id. */
 const NO_SUCH_COMMIT = /not our ref|unadvertised object|no such remote ref|want \S+ not valid/
 
-/** Clones into a temporary directory, which is renamed to `copy` when it is complete. @throws GitFailed */
+/**
+ * Clones into a temporary directory, which is renamed to `copy` when it is complete.
+ * @throws GitFailed
+ */
 export async function cloneBareRepository(
   remote: GitRemote,
   copy: string,
@@ -60,7 +63,10 @@ export async function cloneBareRepository(
   return { ...updated, isChanged: true, followed: [] }
 }
 
-/** Fetches new objects, freezes new release tags, and only then changes the refs that clients see. @throws GitFailed */
+/**
+ * Fetches new objects, freezes new release tags, and only then changes the refs that clients see.
+ * @throws GitFailed
+ */
 export async function updateBareRepository(
   remote: GitRemote,
   cwd: string,
@@ -153,7 +159,10 @@ export function isMissingCommitError(error: unknown): boolean {
   return error instanceof GitFailed && (NO_SUCH_COMMIT.test(error.stderr) || isGitNotFoundError(error))
 }
 
-/** Fetches objects with all that they refer to, and changes no ref. @throws GitFailed */
+/**
+ * Fetches objects with all that they refer to, and changes no ref.
+ * @throws GitFailed
+ */
 export async function fetchGitObjects({ git, url }: GitRemote, cwd: string, ids: ReadonlySet<string>): Promise<void> {
   if (ids.size === 0) return
   const options = ['--quiet', '--no-tags', '--no-write-fetch-head', '--stdin']

@@ -47,18 +47,27 @@ export function createLocalGitRunner(directory: string, signal: AbortSignal): Gi
   return createGitCommandRunner(directory, { ...createOfflineGitEnvironment(), GIT_ALLOW_PROTOCOL: 'file' }, signal)
 }
 
-/** The branches and tags of the repository in a directory. @throws GitFailed */
+/**
+ * The branches and tags of the repository in a directory.
+ * @throws GitFailed
+ */
 export async function readBranchesAndTags(git: GitCommandRunner, cwd: string): Promise<GitRefs> {
   return parseBranchesAndTags(await runGitShowRef(git, cwd))
 }
 
-/** The default branch, such as `refs/heads/main`. @throws GitFailed */
+/**
+ * The default branch, such as `refs/heads/main`.
+ * @throws GitFailed
+ */
 export async function readDefaultBranch(git: GitCommandRunner, cwd: string): Promise<string | undefined> {
   const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
   return branch === '' ? undefined : `refs/heads/${branch}`
 }
 
-/** All refs of the repository in a directory, as git prints them. @throws GitFailed */
+/**
+ * All refs of the repository in a directory, as git prints them.
+ * @throws GitFailed
+ */
 export async function runGitShowRef(git: GitCommandRunner, cwd: string): Promise<string> {
   return await git.run(['show-ref', '--dereference'], { cwd }).catch(ignoreEmptyResult)
 }
@@ -90,7 +99,10 @@ export async function writeGitRefs(
   if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
 }
 
-/** Whether a local run of git succeeds. @throws MirrorError `GIT_UNAVAILABLE` if the machine is to blame */
+/**
+ * Whether a local run of git succeeds.
+ * @throws MirrorError `GIT_UNAVAILABLE` if the machine is to blame
+ */
 export async function gitCommandSucceeds(run: Promise<unknown>): Promise<boolean> {
   try {
     await run

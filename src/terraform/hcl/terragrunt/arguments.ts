@@ -49,7 +49,10 @@ export class TerragruntInitArguments {
     })
   }
 
-  /** The value from the last `-var` or variable file that sets it. @throws NotConstant */
+  /**
+   * The value from the last `-var` or variable file that sets it.
+   * @throws NotConstant
+   */
   variable(name: string, type: VariableTypeConstraint): HclValue | undefined {
     for (const { settings, layer, block } of this.#settings()) {
       const list = (setting: string) => asHclList(getMemberOrNull(settings, setting) ?? []).map(asHclString)
@@ -71,7 +74,10 @@ export class TerragruntInitArguments {
     return undefined
   }
 
-  /** The value that `env_vars` gives a variable. @throws NotConstant */
+  /**
+   * The value that `env_vars` gives a variable.
+   * @throws NotConstant
+   */
   environmentVariable(name: string): string | undefined {
     for (const { settings } of this.#settings()) {
       const value = getMemberOrNull(getMemberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
@@ -80,7 +86,10 @@ export class TerragruntInitArguments {
     return undefined
   }
 
-  /** The environment of `init`, with the `TF_CLI_ARGS` variables that `env_vars` sets. @throws NotConstant */
+  /**
+   * The environment of `init`, with the `TF_CLI_ARGS` variables that `env_vars` sets.
+   * @throws NotConstant
+   */
   environment(): ReadonlyMap<string, string> {
     const added = [...this.#settings()].reverse().flatMap(({ settings }) => getCliArgsVariables(settings))
     return new Map([...(this.#unit.tree.files.environment ?? []), ...added])

@@ -31,7 +31,10 @@ export class ConditionAssumptions {
     return last < 0 ? undefined : new ConditionAssumptions([...this.#choices.slice(0, last), false])
   }
 
-  /** The value of a condition, or else an assumption about it. @throws NotConstant if the evaluation takes too long */
+  /**
+   * The value of a condition, or else an assumption about it.
+   * @throws NotConstant if the evaluation takes too long
+   */
   holds(condition: ScopedExpression): boolean {
     const known = tryEvaluate(() => asHclBoolean(evaluateExpression(condition.expression, condition.scope)))
     if (!(known instanceof NotConstant)) return known

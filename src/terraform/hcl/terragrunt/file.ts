@@ -107,7 +107,10 @@ export class TerragruntFile implements TerragruntLayer {
     return this.#context.isIncluded ? [] : getBlocksOfType(this.body, 'include')
   }
 
-  /** The file that an `include` block names. @throws NotConstant */
+  /**
+   * The file that an `include` block names.
+   * @throws NotConstant
+   */
   included(block: HclBlock): TerragruntFile {
     const file =
       this.#included.get(block) ?? this.#open(this.#includedPath(block), { ...this.#context, isIncluded: true })
@@ -115,7 +118,10 @@ export class TerragruntFile implements TerragruntLayer {
     return file
   }
 
-  /** The layer that an `include` block adds to this file, unless it is not merged. @throws NotConstant */
+  /**
+   * The layer that an `include` block adds to this file, unless it is not merged.
+   * @throws NotConstant
+   */
   layersOf(block: HclBlock): TerragruntLayer[] {
     const { path, body, scope } = this.included(block)
     const strategy = evaluateLayerArgument(this, 'merge_strategy', block.body)

@@ -109,7 +109,10 @@ export function visibleFileExists({ visible }: TerragruntContext, path: string):
   return visible.files.exists?.(path) ?? throwFileNotSent()
 }
 
-/** The template that `templatefile()` evaluates in `scope`, with its variables. @throws NotConstant */
+/**
+ * The template that `templatefile()` evaluates in `scope`, with its variables.
+ * @throws NotConstant
+ */
 export function loadTemplateFile(
   { functions = {} }: EvaluationScope,
   path: HclValue,

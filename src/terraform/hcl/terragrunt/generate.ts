@@ -34,7 +34,10 @@ export interface GeneratedFile {
   /** The length of the text that was generated in advance. */
   readonly length?: number
   readonly read: () => string | undefined
-  /** Undefined if `read` has the text to parse. @throws FileFault */
+  /**
+   * Undefined if `read` has the text to parse.
+   * @throws FileFault
+   */
   readonly syntax?: () => HclBody | undefined
   /** Returns a problem if a value could not be generated. That problem replaces the file's own errors. */
   readonly unknownValueProblem?: () => (ScanProblem & RequirementLocation) | undefined

@@ -16,7 +16,10 @@ export function getBlockArguments({ body }: HclBlock, { scope }: TerragruntLayer
   return createLazyHclObject(body.attributes, () => scope)
 }
 
-/** The value of an argument of a layer, or of a block in it; null if it is not set. @throws NotConstant */
+/**
+ * The value of an argument of a layer, or of a block in it; null if it is not set.
+ * @throws NotConstant
+ */
 export function evaluateLayerArgument(
   layer: TerragruntLayer,
   name: string,
@@ -25,7 +28,10 @@ export function evaluateLayerArgument(
   return evaluateExpression(attributes.get(name)?.value ?? null, layer.scope)
 }
 
-/** The last value of an argument or of a block with that name; null if there is none. @throws NotConstant */
+/**
+ * The last value of an argument or of a block with that name; null if there is none.
+ * @throws NotConstant
+ */
 export function findTerragruntSetting(layers: readonly TerragruntLayer[], name: string): HclValue {
   for (const layer of layers.toReversed()) {
     const [block] = getBlocksOfType(layer.body, name)
@@ -48,7 +54,10 @@ export function getTerraformSubblocks(
   return [...new Map(all.map((each) => [each.block.labels[0], each])).values()]
 }
 
-/** The `generate` blocks of a layer, and the members of its `generate` attribute. @throws NotConstant */
+/**
+ * The `generate` blocks of a layer, and the members of its `generate` attribute.
+ * @throws NotConstant
+ */
 export function listGenerateBlocks(
   layer: TerragruntLayer,
 ): { label: string; line: number; settings: () => HclValue }[] {
@@ -64,7 +73,10 @@ export function listGenerateBlocks(
   ]
 }
 
-/** The merged value of one input; undefined if no layer sets it. @throws NotConstant */
+/**
+ * The merged value of one input; undefined if no layer sets it.
+ * @throws NotConstant
+ */
 export function findTerragruntInput(layers: readonly TerragruntLayer[], name: string): HclValue | undefined {
   let found: HclValue | undefined
   for (const layer of layers.toReversed()) {

@@ -175,7 +175,10 @@ export class GeneratedHclOutline {
   }
 }
 
-/** Parses the text of one expression. @throws NotConstant */
+/**
+ * Parses the text of one expression.
+ * @throws NotConstant
+ */
 function parseValue(chunks: readonly Chunk[]): HclExpression {
   const text = joinWithinLengthLimit(chunks.map((chunk) => (typeof chunk === 'string' ? chunk : chunk())))
   try {

@@ -33,7 +33,10 @@ export class TerragruntVariableFile {
   }
 }
 
-/** The values of the variable file at `path`, from the file itself or from its redacted form. @throws NotConstant */
+/**
+ * The values of the variable file at `path`, from the file itself or from its redacted form.
+ * @throws NotConstant
+ */
 export function readVariableFile(files: SourceFileSystem, path: string): HclObjectValue {
   const tracked = files.variables?.(path)
   if (tracked !== undefined) return tracked

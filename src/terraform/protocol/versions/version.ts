@@ -53,7 +53,10 @@ export function parseModuleVersion(text: string): Version | undefined {
   return version.length > MAX_LENGTH ? undefined : (version as Version)
 }
 
-/** Parses text that must be a provider version. @throws MirrorError `INVALID_ADDRESS` */
+/**
+ * Parses text that must be a provider version.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
 export function assertVersion(text: string): Version {
   return parseVersion(text) ?? throwInvalidVersion(text)
 }

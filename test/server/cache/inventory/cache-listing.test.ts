@@ -62,17 +62,23 @@ describe('rows in the list of cached items', () => {
       items: [
         {
           item: withHost(A),
-          ...{ origin: 'registry.example.test', namespace: 'acme', type: 'widget', version: '1.0.0' },
-          ...{ platform: 'linux_amd64', filename: 'widget.zip', size: A.length, digest: sha256OfText(A) },
+          origin: 'registry.example.test',
+          namespace: 'acme',
+          type: 'widget',
+          version: '1.0.0',
+          platform: 'linux_amd64',
+          filename: 'widget.zip',
+          size: A.length,
+          digest: sha256OfText(A),
           hashes: [`zh:${sha256OfText(A)}`, h1],
           authentication: { rule: 'stated-checksum' },
           archiveUrl: 'https://files.example.test/x.zip',
-          ...{
-            firstSeenAt: '2026-01-01T00:00:00.000Z',
-            cachedAt: FIXTURE_TIMESTAMP,
-            lastUsedAt: '2026-11-30T12:00:00.005Z',
-          },
-          ...{ hits: 7, pins: ['ci'] },
+
+          firstSeenAt: '2026-01-01T00:00:00.000Z',
+          cachedAt: FIXTURE_TIMESTAMP,
+          lastUsedAt: '2026-11-30T12:00:00.005Z',
+          hits: 7,
+          pins: ['ci'],
         },
       ],
     })
@@ -105,14 +111,16 @@ describe('rows in the list of cached items', () => {
     const page = await modules()
     const [row] = page.items
     expect(row).toMatchObject({
-      ...{
-        item: withHost('acme/vpc/aws 1.0.0'),
-        name: 'vpc',
-        targetSystem: 'aws',
-        version: '1.0.0',
-        digest: sha256OfText('new'),
-      },
-      ...{ revision: 'a'.repeat(40), lastUsedAt: null, hits: 0, pins: [], firstSeenAt: FIXTURE_TIMESTAMP },
+      item: withHost('acme/vpc/aws 1.0.0'),
+      name: 'vpc',
+      targetSystem: 'aws',
+      version: '1.0.0',
+      digest: sha256OfText('new'),
+      revision: 'a'.repeat(40),
+      lastUsedAt: null,
+      hits: 0,
+      pins: [],
+      firstSeenAt: FIXTURE_TIMESTAMP,
       calls: { providers: [{ source: withHost('acme/widget') }] },
     })
     expect(readRecords.map(({ state }) => state.digest)).toEqual([sha256OfText('new')])

@@ -60,8 +60,15 @@ export function createArchiveRecord(text: string, content = text): ArchiveRecord
   const { address, version, platform } = parseTestPackageId(text)
   const digest = sha256OfText(content)
   return {
-    ...{ format: 1, address: formatProviderAddress(address), version, platform: formatPlatform(platform) },
-    ...{ filename: `${address.type}.zip`, digest, size: content.length, generation: 1, cachedAt: FIXTURE_TIMESTAMP },
+    format: 1,
+    address: formatProviderAddress(address),
+    version,
+    platform: formatPlatform(platform),
+    filename: `${address.type}.zip`,
+    digest,
+    size: content.length,
+    generation: 1,
+    cachedAt: FIXTURE_TIMESTAMP,
     authentication: { rule: 'stated-checksum', digest },
     archiveUrl: 'https://files.example.test/x.zip',
   }
@@ -72,17 +79,24 @@ export function createReleaseRecord(text: string, sums: string): ReleaseRecord {
   const { address, version, platform } = parseTestPackageId(text)
   const digest = sha256OfText(text)
   return {
-    ...{ format: 1, address: formatProviderAddress(address), version, spelling: version, generation: 1 },
-    ...{ firstSeenAt: FIXTURE_TIMESTAMP, recordedAt: FIXTURE_TIMESTAMP, files: [], complete: true },
+    format: 1,
+    address: formatProviderAddress(address),
+    version,
+    spelling: version,
+    generation: 1,
+    firstSeenAt: FIXTURE_TIMESTAMP,
+    recordedAt: FIXTURE_TIMESTAMP,
+    files: [],
+    complete: true,
     platforms: {
       [formatPlatform(platform)]: {
-        ...{
-          filename: `${address.type}.zip`,
-          digest,
-          archiveUrl: 'https://files.example.test/x.zip',
-          protocols: ['5.0'],
-        },
-        ...{ statedHashes: [], document: {}, documentUrl: 'https://registry.example.test/download' },
+        filename: `${address.type}.zip`,
+        digest,
+        archiveUrl: 'https://files.example.test/x.zip',
+        protocols: ['5.0'],
+        statedHashes: [],
+        document: {},
+        documentUrl: 'https://registry.example.test/download',
         authentication: { rule: 'unsigned-checksums', digest, sums: sha256OfText(sums) },
       },
     },
@@ -99,14 +113,14 @@ export function parseTestModuleId(text: string) {
 export function createModuleRecord(text: string, content = text, earlier: readonly string[] = []): ModuleRecord {
   const { version } = parseTestModuleId(text)
   const state = (bytes: string): ModuleArchiveState => ({
-    ...{
-      digest: sha256OfText(bytes),
-      size: bytes.length,
-      tarDigest: sha256OfText(`tar ${bytes}`),
-      unpackedBytes: 1,
-      files: 1,
-    },
-    ...{ source: 'git::https://git.example.test/vpc at main', subfolder: '', cachedAt: FIXTURE_TIMESTAMP },
+    digest: sha256OfText(bytes),
+    size: bytes.length,
+    tarDigest: sha256OfText(`tar ${bytes}`),
+    unpackedBytes: 1,
+    files: 1,
+    source: 'git::https://git.example.test/vpc at main',
+    subfolder: '',
+    cachedAt: FIXTURE_TIMESTAMP,
     revision: { kind: 'commit', commit: 'a'.repeat(40), moving: true },
   })
   const address = `registry.example.test/${text.split(' ')[0]}`

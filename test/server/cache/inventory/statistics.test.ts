@@ -8,7 +8,9 @@ const space = { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null
 function create(traffic: Partial<TrafficTotals> = {}) {
   const cache = createInventoryFixture()
   const statistics = new StatisticsCollector({
-    ...{ mode: 'online', startedAt: Date.parse(FIXTURE_TIMESTAMP), inventory: cache.inventory },
+    mode: 'online',
+    startedAt: Date.parse(FIXTURE_TIMESTAMP),
+    inventory: cache.inventory,
     usage: { top: (count) => [{ name: 'a', hits: count, lastUsedAt: Date.parse(FIXTURE_TIMESTAMP) }] },
     traffic: async () => ({ answers: {}, sentBytes: 0, receivedBytes: 0, ...traffic }),
     space: async () => space,
@@ -28,18 +30,16 @@ it('cache statistics have the expected values and match the admin API schema', a
   await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
   const stats = await statistics.read()
   expect(stats).toMatchObject({
-    ...{
-      startedAt: FIXTURE_TIMESTAMP,
-      packages: { count: 1, bytes: 4 },
-      modules: { count: 1, bytes: 5 },
-      hitRatio: 3 / 8,
-      savedBytes: 6,
-    },
-    ...{
-      disk: { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null },
-      evictions: { items: 2, bytes: 50 },
-    },
-    ...{ quarantine: { files: 1, bytes: 7 }, top: [{ item: 'a', hits: 20, lastUsedAt: FIXTURE_TIMESTAMP }] },
+    startedAt: FIXTURE_TIMESTAMP,
+    packages: { count: 1, bytes: 4 },
+    modules: { count: 1, bytes: 5 },
+    hitRatio: 3 / 8,
+    savedBytes: 6,
+
+    disk: { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null },
+    evictions: { items: 2, bytes: 50 },
+    quarantine: { files: 1, bytes: 7 },
+    top: [{ item: 'a', hits: 20, lastUsedAt: FIXTURE_TIMESTAMP }],
   })
   expect(MirrorStatistics.strict().parse(stats)).toEqual(stats)
   expect(Object.keys(stats.disk)).not.toContain('evictions')
@@ -48,6 +48,9 @@ it('cache statistics have the expected values and match the admin API schema', a
 it('cache statistics are null or zero before anything is counted', async () => {
   const { statistics } = create({ receivedBytes: 9 })
   expect(await statistics.read()).toMatchObject({
-    ...{ packages: { count: null, bytes: null }, modules: { count: null, bytes: null }, hitRatio: null, savedBytes: 0 },
+    packages: { count: null, bytes: null },
+    modules: { count: null, bytes: null },
+    hitRatio: null,
+    savedBytes: 0,
   })
 })

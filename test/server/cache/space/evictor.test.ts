@@ -52,7 +52,13 @@ beforeEach(async () => {
   const { inventory } = cache
   const orphans = new OrphanBlobSweeper({ inventory, blobs, holds, observer, log })
   evictor = new CacheEvictor({
-    ...{ inventory, pins, orphans, holds, observer, log, shutdown: neverAbortedSignal },
+    inventory,
+    pins,
+    orphans,
+    holds,
+    observer,
+    log,
+    shutdown: neverAbortedSignal,
     removal,
     usage: {
       get isLoaded() {

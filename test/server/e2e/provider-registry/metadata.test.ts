@@ -112,7 +112,9 @@ describe('download metadata', () => {
   test('a checksums URL that the origin omits is omitted too, and a missing signature file returns 404', async () => {
     const provider = `${LENIENT}/acme/bare`
     await origin.publish({
-      ...{ provider, version: '1.0.0', key: null },
+      provider,
+      version: '1.0.0',
+      key: null,
       document: ({ shasums_url: _, ...document }) => ({ ...document, signing_keys: null }),
     })
     const bare = (await requestDownloadMetadata(mirror, provider, '1.0.0', 'linux_amd64')).json()
@@ -284,7 +286,9 @@ describeWithTestVectors('a real chain of key, signature, SHA256SUMS and zip', ()
       zip: read(`${name}_darwin_amd64.zip`),
     }
     await origin.publish({
-      ...{ provider: 'hashicorp/sample', version: '0.1.0', platforms: ['darwin_amd64'] },
+      provider: 'hashicorp/sample',
+      version: '0.1.0',
+      platforms: ['darwin_amd64'],
       archive: () => real.zip,
       filename: () => 'sample_0.1.0_darwin_amd64.zip',
       document: (document) => ({

@@ -46,7 +46,14 @@ function createReader() {
 
 function recordOf(digest: Sha256, subfolder = ''): ModuleRecord {
   const state: ModuleRecord['state'] = {
-    ...{ digest, size: 1, tarDigest: digest, unpackedBytes: 1, files: 1, source: '', subfolder, cachedAt: '' },
+    digest,
+    size: 1,
+    tarDigest: digest,
+    unpackedBytes: 1,
+    files: 1,
+    source: '',
+    subfolder,
+    cachedAt: '',
     revision: { kind: 'archive', digest },
   }
   return { format: 1, address: 'r', version: assertVersion('1.0.0'), spelling: '1.0.0', state, earlier: [] }

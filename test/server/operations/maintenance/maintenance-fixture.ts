@@ -36,7 +36,11 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
   const kinds: OperationsByKind = {
     provider: createProviderOperations({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
     module: createModuleOperations({
-      ...{ ...common, moduleStore, moduleLists, moduleArchives, moduleRecorder: module.recorder },
+      ...common,
+      moduleStore,
+      moduleLists,
+      moduleArchives,
+      moduleRecorder: module.recorder,
       calls: { read: async () => null },
       openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
     }),

@@ -55,11 +55,15 @@ describe('refreshing a version list', () => {
     await upstream.publish('1.9.0')
     const result = { address: 'registry.example.test/acme/widget', version: null, changes: [] }
     expect(await refresh.refresh({ address: 'acme/widget' }, { accept: false })).toEqual({
-      ...{ ...result, outcome: 'grown', added: ['1.9.0', '1.10.0'] },
+      ...result,
+      outcome: 'grown',
+      added: ['1.9.0', '1.10.0'],
     })
     expect((await providerLists.list(widgetProviderAddress, createTestContext())).value).toContain('1.9.0')
     expect(await refresh.refresh({ address: 'registry.example.test/acme/widget' }, { accept: true })).toEqual({
-      ...{ ...result, outcome: 'unchanged', added: [] },
+      ...result,
+      outcome: 'unchanged',
+      added: [],
     })
     expect(upstream.count('versions')).toBe(3)
   })
@@ -108,7 +112,9 @@ describe('refreshing a version list', () => {
     const { refresh, module } = await createMaintenanceFixture()
     await module.modules.get(unrestrictedView, createAcmeModuleId('net'), createTestContext())
     expect(await refresh.refresh({ address: 'acme/net/aws' }, { accept: false })).toMatchObject({
-      ...{ address: 'registry.example.test/acme/net/aws', outcome: 'unchanged', added: [] },
+      address: 'registry.example.test/acme/net/aws',
+      outcome: 'unchanged',
+      added: [],
     })
   })
 
@@ -141,7 +147,10 @@ describe('refreshing a version', () => {
     expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64'])
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
     expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({
-      ...{ version: '1.0.0', outcome: 'grown', added: ['linux_arm64'], changes: [] },
+      version: '1.0.0',
+      outcome: 'grown',
+      added: ['linux_arm64'],
+      changes: [],
     })
   })
 
@@ -158,7 +167,9 @@ describe('refreshing a version', () => {
     const parts = await createRepublished()
     const failure = await captureRejection(parts.refresh.refresh(request, { accept: false }))
     const changes = Object.keys(parts.before).map((name) => ({
-      ...{ filename: `widget_1.0.0_${name}.zip`, held: parts.before[name], offered: parts.after[name] },
+      filename: `widget_1.0.0_${name}.zip`,
+      held: parts.before[name],
+      offered: parts.after[name],
     }))
     expect(failure).toMatchObject({ code: 'ACCEPT_REQUIRED', fields: { version: '1.0.0', changes } })
     expect(failure.message).toContain(parts.before.linux_amd64)
@@ -175,7 +186,9 @@ describe('refreshing a version', () => {
     const parts = await createRepublished()
     const epoch = parts.providerStore.epochs.of('registry.example.test/acme/widget')
     expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({
-      ...{ outcome: 'replaced', added: [], changes: expect.arrayContaining([expect.anything()]) },
+      outcome: 'replaced',
+      added: [],
+      changes: expect.arrayContaining([expect.anything()]),
     })
     expect(epoch.isCurrent).toBe(false)
     expect(await readServedDigests(parts, id)).toEqual({ advertised: parts.after, archived: {} })
@@ -211,7 +224,9 @@ describe('refreshing a version', () => {
     const { release, archives } = await parts.providerStore.find(widgetV1ReleaseId)
     expect([...archives.keys()]).toEqual(['linux_arm64'])
     expect(archives.get('linux_arm64')).toMatchObject({
-      ...{ digest: same, generation: 2, authentication: release?.platforms.linux_arm64?.authentication },
+      digest: same,
+      generation: 2,
+      authentication: release?.platforms.linux_arm64?.authentication,
     })
   })
 
@@ -285,7 +300,8 @@ describe('refreshing a version', () => {
     ])
     const again = await createMaintenanceFixture(parts)
     expect(await captureRejection(again.refresh.refresh(request, { accept: false }))).toMatchObject({
-      ...{ code: 'ACCEPT_REQUIRED', fields: { changes: [{ held: parts.held, offered: parts.after.linux_amd64 }] } },
+      code: 'ACCEPT_REQUIRED',
+      fields: { changes: [{ held: parts.held, offered: parts.after.linux_amd64 }] },
     })
     await again.refresh.refresh(request, { accept: true })
     expect((await again.providerStore.find(widgetV1ReleaseId)).release?.generation).toBe(2)

@@ -74,8 +74,17 @@ async function createFilledCache({ isSealed = false } = {}) {
   const { holds } = maintenance
   const restorer = new LostFileRestorer({ ...maintenance, blobs })
   const verify = new VerifyJobHandler({
-    ...{ itemRecords: maintenance.itemRecords, inventory, removal, records, blobs, checked, holds, restorer, log },
-    ...{ rate: () => 1e12, observer, now: Date.now },
+    itemRecords: maintenance.itemRecords,
+    inventory,
+    records,
+    blobs,
+    checked,
+    holds,
+    restorer,
+    log,
+    rate: () => 1e12,
+    observer,
+    now: Date.now,
   })
   const jobs = new JobScheduler({
     store: new MemoryStateStore(),
@@ -122,7 +131,10 @@ describe('the verify job', () => {
   it('hashes all cached archives and verification files, and reports nothing if they are intact', async () => {
     const { run, observed, digests: _, ...maintenance } = { digests: 0, ...(await createFilledCache()) }
     expect(await run(fullVerification)).toEqual({
-      ...{ [WIDGET]: done, [NET]: done, records: done, 'files that no record names': done },
+      [WIDGET]: done,
+      [NET]: done,
+      records: done,
+      'files that no record names': done,
     })
     const stored = await Array.fromAsync(directory.blobs.list())
     expect(observed).toEqual([...stored.map(() => 'good'), 'ended 0 0'])
@@ -235,7 +247,8 @@ describe('the verify job', () => {
     await using _claim = await holds.hold(claimed, 'recording')
     const result = await run(fullVerification)
     expect(result['files that no record names']).toEqual({
-      ...{ outcome: 'done', reason: '1 files (3 bytes) had no record and were removed' },
+      outcome: 'done',
+      reason: '1 files (3 bytes) had no record and were removed',
     })
     const left = await Promise.all([old, recent, read, claimed].map((digest) => directory.blobs.stat(digest)))
     expect(left.map((stat) => stat !== undefined)).toEqual([false, true, true, true])
@@ -291,7 +304,10 @@ describe('the verify job', () => {
     await verify.run(
       { prefix: 'registry', repair: true },
       {
-        ...{ signal: new AbortController().signal, settled, add: () => undefined, progress: () => undefined },
+        signal: new AbortController().signal,
+        settled,
+        add: () => undefined,
+        progress: () => undefined,
         settle: (item) => void items.push(item),
         markLost: () => undefined,
         report: () => undefined,

@@ -194,7 +194,11 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
   const warm = new CacheWarmer({
     sources: { isSealed: () => sealed, canFetch: () => !sealed },
-    ...{ providers, modules, view, log, now },
+    providers,
+    modules,
+    view,
+    log,
+    now,
     ...(options.isOwnHost && { isOwnHost: options.isOwnHost }),
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
     inventory: {
@@ -228,7 +232,12 @@ export type WarmFixture = ReturnType<typeof createWarmFixture>
 /** Fills in the defaults, as the admin API does. */
 export function buildWarmJobRequest(parts: Partial<WarmJobRequest>): WarmJobRequest {
   return {
-    ...{ providers: [], modules: [], lockFiles: [], configuration: {}, platforms: [], followModules: true },
+    providers: [],
+    modules: [],
+    lockFiles: [],
+    configuration: {},
+    platforms: [],
+    followModules: true,
     ...parts,
   }
 }

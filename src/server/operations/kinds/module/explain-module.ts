@@ -21,7 +21,10 @@ export interface ExplainModuleParts {
   readonly now: () => number
 }
 
-/** What is known of one version of a module. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * What is known of one version of a module.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export async function explainModuleVersion(
   id: ModuleId,
   parts: ExplainModuleParts,

@@ -35,8 +35,8 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
   const { moduleStore, moduleLists: lists, moduleArchives: archives, upstreamFor } = parts
   return {
     peekList: () => lists.peek(address),
-    fetchList: (call) => lists.fetch(address, call),
-    getListed: (version, call) => lists.getVersion({ address, version }, call),
+    fetchList: (context) => lists.fetch(address, context),
+    getListed: (version, context) => lists.getVersion({ address, version }, context),
     cachedVersions: () => moduleStore.cachedVersions(address),
     isCached: async (version) => (await moduleStore.find({ address, version })) !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),

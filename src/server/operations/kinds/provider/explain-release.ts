@@ -31,7 +31,10 @@ export interface ExplainReleaseParts {
   readonly now: () => number
 }
 
-/** What is known of one version of a provider, and of its platforms. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * What is known of one version of a provider, and of its platforms.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export async function explainRelease(
   id: ReleaseId,
   parts: ExplainReleaseParts,

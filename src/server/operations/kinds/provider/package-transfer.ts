@@ -120,7 +120,10 @@ async function collectVerificationFile(
   return true
 }
 
-/** Returns the problems of single platforms. @throws MirrorError if the whole release is rejected */
+/**
+ * Returns the problems of single platforms.
+ * @throws MirrorError if the whole release is rejected
+ */
 async function importRelease(
   view: CallerView,
   exported: ExportedRelease,

@@ -43,12 +43,12 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderOperat
   }
   return {
     peekList: () => providerLists.peek(address),
-    fetchList: (call) => providerLists.fetch(address, call),
-    getListed: (version, call) => providerLists.getVersion({ address, version }, call),
+    fetchList: (context) => providerLists.fetch(address, context),
+    getListed: (version, context) => providerLists.getVersion({ address, version }, context),
     cachedVersions: () => providerStore.installableVersions(address),
     isCached: async (version) => (await providerStore.find({ address, version })).frozen !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
-    getRelease: async (version, call) => (await releases.get({ address, version }, call)).value.release,
+    getRelease: async (version, context) => (await releases.get({ address, version }, context)).value.release,
     async findReleases(versions) {
       const found = new Map<Version, ReleaseRecord | undefined>()
       // Of the hundreds of versions in a list, few have a record.
@@ -80,14 +80,14 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderOperat
       return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
     },
     async restore({ version, platform }, cancelSignal) {
-      const call = { ...createInternalContext(), cancelSignal }
+      const context = { ...createInternalContext(), cancelSignal }
       if (platform !== undefined)
-        return await (await archives.open({ address, version, platform }, call)).value[Symbol.asyncDispose]()
-      const { reason } = await releases.refresh({ address, version }, call)
+        return await (await archives.open({ address, version, platform }, context)).value[Symbol.asyncDispose]()
+      const { reason } = await releases.refresh({ address, version }, context)
       if (reason !== undefined) throw reason
     },
     // This records the release, without which policies cannot check its signer.
-    preparePrefetch: async (part, call) => void (await archives.getDigest(packageOf(part), call)),
+    preparePrefetch: async (part, context) => void (await archives.getDigest(packageOf(part), context)),
     prefetch: (part, options) => prefetchPackage(packageOf(part), options, archives),
     export: (part, options) => exportPackage(packageOf(part), options, parts),
   }
@@ -100,14 +100,14 @@ async function prefetchPackage(
   archives: ArchiveCache,
 ): Promise<PrefetchResult> {
   const tooLarge = new AbortController()
-  const call = createCancelableContext(AbortSignal.any([shutdown, tooLarge.signal]))
+  const context = createCancelableContext(AbortSignal.any([shutdown, tooLarge.signal]))
   let bytes = 0
   const onSize = (size: number): void => {
     bytes = size
     if (size > maxBytes) tooLarge.abort()
   }
   try {
-    return await archives.get(id, { call, onSize })
+    return await archives.get(id, { call: context, onSize })
   } catch (error) {
     if (!tooLarge.signal.aborted) throw error
     return { outcome: 'too large', bytes }

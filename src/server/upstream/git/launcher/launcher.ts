@@ -55,7 +55,10 @@ export class GitProcessLauncher {
     this.#limits = limits
   }
 
-  /** Starts git, and first the launcher if there is none. @throws MirrorError `GIT_UNAVAILABLE` */
+  /**
+   * Starts git, and first the launcher if there is none.
+   * @throws MirrorError `GIT_UNAVAILABLE`
+   */
   async start(args: readonly string[], { cwd, env }: GitProcessContext): Promise<LaunchedGitProcess> {
     this.#child ??= this.#open()
     this.#child.ref()
