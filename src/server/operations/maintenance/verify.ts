@@ -1,41 +1,27 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import type { Log } from '../../../base/log.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type {
-  CachedFile,
-  ItemRecordStore,
-  RecordSchemas,
-  VersionFileGroup,
-} from '../../cache/inventory/item-records.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { CachedFile, VersionFileGroup } from '../../cache/inventory/item-records.ts'
 import type { ScrubObserver } from '../../cache/observer.ts'
-import type { BlobHoldTracker } from '../../store/blob-holds.ts'
-import type { BlobStore } from '../../store/blob-store.ts'
-import type { RecordStore } from '../../store/record-store.ts'
 import type { VerifyingBlobStore } from '../../store/verifying-blob-store.ts'
-import type { JobItemResult } from '../jobs/job.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { HashingRateLimiter } from './hashing-rate-limiter.ts'
-import type { LostFileRestorer } from './lost-file-restorer.ts'
-import { findUnusableRecords, type UnusableRecord } from './record-check.ts'
+import { defectsToItemResult, type VerifyDefect } from './verify-defect.ts'
+import {
+  ORPHANS_JOB_ITEM,
+  RECORDS_JOB_ITEM,
+  sweepOrphanBlobs,
+  type VerifySweepParts,
+  verifyRecords,
+} from './verify-sweeps.ts'
 
-/** The extra items of a full verification. Scripts and job journals use these names, so they must not change. */
-const ORPHANS = 'files that no record names'
-const RECORDS = 'records'
-/** A newer file without a record may be about to get one, or an operator may be copying files. */
-const ORPHAN_AGE_MS = 3_600_000
 /** A job has at most 100,000 items. If there are more versions than this, they are grouped by provider and module. */
 const MAX_GROUPS = 50_000
-/** After this many files or records, other work may use the disk. */
-const CHECKS_PER_BATCH = 100
-const BATCH_PAUSE_MS = 20
 
 export const VerifyJobRequest = z.object({
   /** Only items whose name begins with this. If empty, everything is verified, including records and orphans. */
@@ -54,15 +40,8 @@ export interface FleetBucketRepair {
   maintain(signal: AbortSignal): Promise<void>
 }
 
-export interface VerifyJobHandlerParts {
-  /** One for each kind of item. */
-  readonly itemRecords: readonly (ItemRecordStore & RecordSchemas)[]
-  readonly inventory: CacheInventory
-  readonly records: RecordStore
-  readonly blobs: Pick<BlobStore, 'list'>
+export interface VerifyJobHandlerParts extends VerifySweepParts {
   readonly checked: Pick<VerifyingBlobStore, 'recheck'>
-  readonly holds: BlobHoldTracker
-  readonly restorer: LostFileRestorer
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'verify'> | undefined
   /** Undefined without other replicas. */
@@ -70,16 +49,6 @@ export interface VerifyJobHandlerParts {
   /** Bytes per second. */
   readonly rate: Reloadable<number>
   readonly observer?: ScrubObserver
-  readonly now: () => number
-  readonly log: Log
-}
-
-/** A problem of a file or record, and whether it was repaired. */
-interface Defect {
-  readonly item: string
-  readonly isRepaired: boolean
-  readonly text: string
-  readonly code?: string | undefined
 }
 
 interface Run {
@@ -122,14 +91,14 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     const groups = await this.#groups(prefix)
     const sizes = this.#sizes()
     job.add([...groups].map(([item, versions]) => ({ item, totalBytes: sum(versions, ({ name }) => sizes.get(name)) })))
-    if (prefix === '') job.add([{ item: RECORDS }, { item: ORPHANS }])
+    if (prefix === '') job.add([{ item: RECORDS_JOB_ITEM }, { item: ORPHANS_JOB_ITEM }])
     const pending = [...groups].filter(([item]) => !job.settled.has(item))
     await job.each(pending, ([item, versions]) => this.#verifyVersions(item, versions, run))
     await this.#verifyRepositories(prefix, run)
     if (prefix !== '') return
-    if (!job.settled.has(RECORDS)) await this.#verifyRecords(run)
+    if (!job.settled.has(RECORDS_JOB_ITEM)) await verifyRecords(this.#parts, run)
     if (repair) await this.#parts.fleet?.maintain(job.signal)
-    const orphans = job.settled.has(ORPHANS) ? 0 : await this.#sweepOrphans(run)
+    const orphans = job.settled.has(ORPHANS_JOB_ITEM) ? 0 : await sweepOrphanBlobs(this.#parts, run)
     observer?.scrubEnded({ at: now(), orphans, dangling: run.dangling })
   }
 
@@ -153,7 +122,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
   }
 
   async #verifyVersions(item: string, versions: readonly VersionFileGroup[], run: Run): Promise<void> {
-    const defects: Defect[] = []
+    const defects: VerifyDefect[] = []
     let bytes = 0
     for (const group of versions) {
       for (const file of await group.files()) {
@@ -166,12 +135,12 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
       }
     }
     for (const defect of defects.filter((each) => each.item !== item)) {
-      run.job.settle(defect.item, toItemResult([defect]))
+      run.job.settle(defect.item, defectsToItemResult([defect]))
     }
-    run.job.settle(item, { ...toItemResult(defects), bytes })
+    run.job.settle(item, { ...defectsToItemResult(defects), bytes })
   }
 
-  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<Defect[]> {
+  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<VerifyDefect[]> {
     const { fleet } = this.#parts
     if (fleet === undefined || use.kind !== 'item' || !isRequired) return []
     try {
@@ -189,7 +158,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     group: VersionFileGroup,
     run: Run,
     onBytes: (count: number) => void,
-  ): Promise<Defect | undefined> {
+  ): Promise<VerifyDefect | undefined> {
     const { checked, observer, log } = this.#parts
     const { digest, use, isRequired } = file
     const { rateLimiter, intact, job, repair } = run
@@ -237,83 +206,11 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     const options = { repair, observer, signal: job.signal, onBytes: (count: number) => rateLimiter.throttle(count) }
     await job.each(pending, async (copy) => job.settle(copy.name, await repositories.verify(copy, options)))
   }
-
-  async #verifyRecords({ repair, job }: Run): Promise<void> {
-    const { inventory, holds } = this.#parts
-    const defects: Defect[] = []
-    const isCached = (digest: Sha256): boolean => inventory.isReferenced(digest) || holds.isHeld(digest)
-    let checks = 0
-    for await (const defect of findUnusableRecords(this.#parts, isCached)) {
-      if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
-      job.signal.throwIfAborted()
-      defects.push(await this.#handleUnusableRecord(defect, repair, job.signal))
-    }
-    for (const defect of defects.filter(({ isRepaired }) => !isRepaired))
-      job.settle(defect.item, toItemResult([defect]))
-    job.settle(RECORDS, toItemResult(defects))
-  }
-
-  async #handleUnusableRecord(
-    { key, problem, use }: UnusableRecord,
-    repair: boolean,
-    signal: AbortSignal,
-  ): Promise<Defect> {
-    const { records, restorer, log } = this.#parts
-    const item = `record ${key.join('/')}`
-    if (problem === 'needless') {
-      if (repair) await records.delete(key)
-      return { item, isRepaired: true, text: `${item} belongs to an archive that is not cached` }
-    }
-    const text = `${item} cannot be read`
-    log.error({ record: key.join('/') }, 'verification: a record cannot be read')
-    if (!repair || use === undefined) return { item, isRepaired: false, text }
-    try {
-      await restorer.fetch(use, signal)
-      return { item, isRepaired: true, text: `${text}; it was fetched again` }
-    } catch (error) {
-      signal.throwIfAborted()
-      if (!isMirrorError(error)) throw error
-      return { item, isRepaired: false, text: `${text}, nor fetched again: ${error.message}`, code: error.code }
-    }
-  }
-
-  /** Finds files without a record, and deletes them with `repair`. Returns how many there were. */
-  async #sweepOrphans({ repair, job }: Run): Promise<number> {
-    const { inventory, holds, blobs, now } = this.#parts
-    // Only reconciliation shows which verification files are outdated.
-    await inventory.reconcile(job.signal)
-    let [files, bytes, checks] = [0, 0, 0]
-    for await (const { digest: name, size, modifiedAt } of blobs.list()) {
-      if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
-      job.signal.throwIfAborted()
-      const digest = assertSha256(name)
-      if (holds.isUsed(digest)) continue
-      if (now() - modifiedAt < ORPHAN_AGE_MS) continue
-      if (repair) await holds.deleteIfUnused(digest)
-      files += 1
-      bytes += size
-    }
-    const reason = `${files} files (${bytes} bytes) had no record${repair ? ' and were removed' : ''}`
-    job.settle(ORPHANS, { outcome: 'done', bytes, ...(files === 0 ? {} : { reason }) })
-    return files
-  }
 }
 
 /** False if the file was removed or replaced in the meantime. */
 async function isStillReferenced({ digest }: CachedFile, group: VersionFileGroup): Promise<boolean> {
   return (await group.files()).some((file) => file.digest === digest && file.isRequired)
-}
-
-/** One sentence for all problems. Those that could not be repaired come first. */
-function toItemResult(defects: readonly Defect[]): JobItemResult {
-  const [first, ...more] = defects.toSorted((a, b) => Number(a.isRepaired) - Number(b.isRepaired))
-  if (first === undefined) return { outcome: 'done' }
-  const reason = more.length === 0 ? first.text : `${first.text} (and ${more.length} more)`
-  return {
-    outcome: first.isRepaired ? 'done' : 'failed',
-    reason,
-    ...(first.code === undefined ? {} : { code: first.code }),
-  }
 }
 
 function sum<T>(values: readonly T[], of: (value: T) => number | undefined): number {

@@ -3,7 +3,7 @@ import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import { pluralize } from '../../../base/plural.ts'
-import { dispatchByItemKind, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
@@ -12,17 +12,14 @@ import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 import type { ProviderUpstreamLookup } from '../../mirror/upstreams.ts'
-import { type BlobStore, readBlobChunks } from '../../store/blob-store.ts'
 import type { ExportEntry } from '../../store/export-entry.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
-import type { LostFileRestorer } from '../maintenance/lost-file-restorer.ts'
 import { resolvePrefixLiteralFirst } from '../name-prefix.ts'
 import { type InHouseItem, type ListInHouseItems, mergeInHouseItems } from '../published.ts'
-import { createGitBundleRecord } from '../repositories/bundle-record.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
+import { type ExportContentParts, readExportContent } from './export-content.ts'
 import { type ExportImpactInput, type ExportImpactParts, predictExportImpact } from './export-impact.ts'
 import { type ExportSelection, explainMissingPins, matchesNamePrefix } from './export-selection.ts'
-import { type ExportedItem, toExportEntries } from './exported-item.ts'
+import { toExportEntries } from './exported-item.ts'
 import { startGapCheckTimeout } from './gap-check.ts'
 import { toMirrorDirectoryFiles } from './mirror-directory-export.ts'
 
@@ -52,19 +49,14 @@ export interface FleetBucketContents {
   readonly copies: readonly NamedRepositoryCopy[]
 }
 
-export interface CacheExporterParts extends ExportImpactParts {
+export interface CacheExporterParts extends ExportImpactParts, ExportContentParts {
   /** Undefined without other replicas. */
   readonly fleet?: { contents(signal: AbortSignal): Promise<FleetBucketContents> } | undefined
   readonly sharedPins?: { changedAll(): Promise<void> } | undefined
   readonly listPublished: ListInHouseItems
-  readonly kinds: OperationsByKind
   readonly sources: { readonly providers: ProviderUpstreamLookup }
   readonly inventory: CacheInventory
   readonly pins: Pick<PinSetStore, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
-  readonly blobs: BlobStore
-  readonly restorer: Pick<LostFileRestorer, 'fetch'>
-  /** From when the age of an item counts, if that is known. */
-  readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
   /** Packs the entries into one file. */
   readonly pack: (entries: AsyncIterable<ExportEntry>) => AsyncIterable<Uint8Array>
   readonly hashes: Pick<PackageHashCache, 'get'>
@@ -137,7 +129,7 @@ export class CacheExporter {
       warnings,
       gaps,
       archive: () => {
-        const exported = this.#export(items, copies, signal)
+        const exported = readExportContent(this.#parts, items, copies, signal)
         return isMirror ? packTar(toMirrorDirectoryFiles(exported, hashes)) : pack(toExportEntries(exported))
       },
     }
@@ -245,46 +237,6 @@ export class CacheExporter {
       newer.map((copy) => ({ ...copy, isNewerInBucket: true })),
     ).filter(({ name, changedAt }) => changedAt >= since && (set === undefined || pins.setsOf(name).includes(set)))
   }
-
-  async *#export(
-    items: readonly SelectedItem[],
-    copies: readonly RepositoryToExport[],
-    signal: AbortSignal,
-  ): AsyncGenerator<ExportedItem, void, undefined> {
-    let lastVersion: string | undefined
-    for (const { id, name } of items) {
-      const version = formatItemName({ ...id, platform: undefined })
-      const found = (await this.#open(id, { isFirst: version !== lastVersion })) ?? (await this.#restore(id, signal))
-      if (found === undefined) throw lostFile(name)
-      await using blob = found.blob
-      lastVersion = version
-      const releasedAt = await this.#parts.findReleaseDate?.(id)
-      yield { ...found.item, id, releasedAt, size: blob.size, bytes: readBlobChunks(blob) }
-    }
-    for (const copy of copies) {
-      await using bundle = await this.#parts.repositories?.export(copy, signal)
-      if (bundle !== undefined)
-        yield { ...createGitBundleRecord(copy, bundle), size: bundle.size, bytes: bundle.read() }
-    }
-  }
-
-  /** Refetches an evicted or lost archive, with its checksums and signatures. */
-  async #restore(id: ItemVersion, signal: AbortSignal) {
-    const { restorer } = this.#parts
-    await restorer.fetch(id, signal)
-    const found = await this.#open(id, { isFirst: true })
-    if (found !== undefined || id.platform === undefined) return found
-    // Only now, because this needs the origin even if the bucket has everything.
-    await restorer.fetch({ ...id, platform: undefined }, signal)
-    return await this.#open(id, { isFirst: true })
-  }
-
-  /** Undefined if a file is missing. The caller disposes of the blob. */
-  async #open(id: ItemVersion, options: { isFirst: boolean }) {
-    const item = await dispatchByItemKind(this.#parts.kinds, id).export(id, options)
-    const blob = item && (await this.#parts.blobs.open(item.digest))
-    return blob && { item, blob }
-  }
 }
 
 type SelectedItem = (CachedItem | InHouseItem) & { readonly id: ItemVersion }
@@ -294,9 +246,4 @@ function mergeByName<T extends { readonly name: string }>(own: readonly T[], sha
   if (shared.length === 0) return own
   const byName = new Map([...own, ...shared].map((entry) => [entry.name, entry]))
   return [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
-}
-
-function lostFile(what: string): MirrorError<'STORAGE_FAILED'> {
-  const message = `${what} is lost or damaged and cannot be exported; "terramirror verify" repairs it`
-  return new MirrorError('STORAGE_FAILED', message, { operation: 'export' })
 }

@@ -65,7 +65,7 @@ async function createFilledCache({ isSealed = false } = {}) {
   )
   await expect.poll(async () => (await directory.records.children(['hashes'])).length).toBe(2)
   const maintenance = isSealed ? await createMaintenanceFixture(stores, { isSealed }) : online
-  const { inventory, removal, records, blobs, log } = maintenance
+  const { inventory, records, blobs, log } = maintenance
   const observed: string[] = []
   const observer: ScrubObserver = {
     scrubbed: ({ result }) => void observed.push(result),

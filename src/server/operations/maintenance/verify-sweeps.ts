@@ -1,0 +1,101 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { isMirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { ItemRecordStore, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+import type { JobContext } from '../jobs/job-handler.ts'
+import type { LostFileRestorer } from './lost-file-restorer.ts'
+import { findUnusableRecords, type UnusableRecord } from './record-check.ts'
+import { defectsToItemResult, type VerifyDefect } from './verify-defect.ts'
+
+/** The extra items of a full verification. Scripts and job journals use these names, so they must not change. */
+export const ORPHANS_JOB_ITEM = 'files that no record names'
+export const RECORDS_JOB_ITEM = 'records'
+/** A newer file without a record may be about to get one, or an operator may be copying files. */
+const ORPHAN_AGE_MS = 3_600_000
+/** After this many files or records, other work may use the disk. */
+const CHECKS_PER_BATCH = 100
+const BATCH_PAUSE_MS = 20
+
+export interface VerifySweepParts {
+  /** One for each kind of item. */
+  readonly itemRecords: readonly (ItemRecordStore & RecordSchemas)[]
+  readonly inventory: CacheInventory
+  readonly records: RecordStore
+  readonly blobs: Pick<BlobStore, 'list'>
+  readonly holds: BlobHoldTracker
+  readonly restorer: LostFileRestorer
+  readonly now: () => number
+  readonly log: Log
+}
+
+interface SweepOptions {
+  readonly repair: boolean
+  readonly job: JobContext
+}
+
+/** Finds unreadable and unneeded records, and refetches or deletes them with `repair`. */
+export async function verifyRecords(parts: VerifySweepParts, { repair, job }: SweepOptions): Promise<void> {
+  const { inventory, holds } = parts
+  const defects: VerifyDefect[] = []
+  const isCached = (digest: Sha256): boolean => inventory.isReferenced(digest) || holds.isHeld(digest)
+  let checks = 0
+  for await (const defect of findUnusableRecords(parts, isCached)) {
+    if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
+    job.signal.throwIfAborted()
+    defects.push(await handleUnusableRecord(parts, defect, repair, job.signal))
+  }
+  for (const defect of defects.filter(({ isRepaired }) => !isRepaired))
+    job.settle(defect.item, defectsToItemResult([defect]))
+  job.settle(RECORDS_JOB_ITEM, defectsToItemResult(defects))
+}
+
+async function handleUnusableRecord(
+  parts: VerifySweepParts,
+  { key, problem, use }: UnusableRecord,
+  repair: boolean,
+  signal: AbortSignal,
+): Promise<VerifyDefect> {
+  const { records, restorer, log } = parts
+  const item = `record ${key.join('/')}`
+  if (problem === 'needless') {
+    if (repair) await records.delete(key)
+    return { item, isRepaired: true, text: `${item} belongs to an archive that is not cached` }
+  }
+  const text = `${item} cannot be read`
+  log.error({ record: key.join('/') }, 'verification: a record cannot be read')
+  if (!repair || use === undefined) return { item, isRepaired: false, text }
+  try {
+    await restorer.fetch(use, signal)
+    return { item, isRepaired: true, text: `${text}; it was fetched again` }
+  } catch (error) {
+    signal.throwIfAborted()
+    if (!isMirrorError(error)) throw error
+    return { item, isRepaired: false, text: `${text}, nor fetched again: ${error.message}`, code: error.code }
+  }
+}
+
+/** Finds files without a record, and deletes them with `repair`. Returns how many there were. */
+export async function sweepOrphanBlobs(parts: VerifySweepParts, { repair, job }: SweepOptions): Promise<number> {
+  const { inventory, holds, blobs, now } = parts
+  // Only reconciliation shows which verification files are outdated.
+  await inventory.reconcile(job.signal)
+  let [files, bytes, checks] = [0, 0, 0]
+  for await (const { digest: name, size, modifiedAt } of blobs.list()) {
+    if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
+    job.signal.throwIfAborted()
+    const digest = assertSha256(name)
+    if (holds.isUsed(digest)) continue
+    if (now() - modifiedAt < ORPHAN_AGE_MS) continue
+    if (repair) await holds.deleteIfUnused(digest)
+    files += 1
+    bytes += size
+  }
+  const reason = `${files} files (${bytes} bytes) had no record${repair ? ' and were removed' : ''}`
+  job.settle(ORPHANS_JOB_ITEM, { outcome: 'done', bytes, ...(files === 0 ? {} : { reason }) })
+  return files
+}
