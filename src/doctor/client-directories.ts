@@ -14,7 +14,7 @@ export async function checkCliConfigDirectories(file: LoadedCliConfigFile): Prom
   const mirrors = installation?.methods.filter(({ kind }) => kind === 'filesystem_mirror') ?? []
   const found = await Promise.all([
     pluginCache === undefined ? undefined : checkPluginCache(pluginCache, file),
-    ...mirrors.map(({ place }) => checkFilesystemMirror(place, file)),
+    ...mirrors.map(({ location }) => checkFilesystemMirror(location, file)),
     ...[...(installation?.overrides.values() ?? [])].map((directory) => checkDevOverride(directory, file)),
   ])
   return found.filter((finding) => finding !== undefined)

@@ -28,7 +28,7 @@ export function checkProviderInstallationBlock(file: LoadedCliConfigFile): CliCo
   const { methods } = installation
   const results = methods
     .filter(({ kind }) => kind === 'network_mirror')
-    .map(({ place }) => checkMirrorUrl(place, file))
+    .map(({ location }) => checkMirrorUrl(location, file))
   findings.push(
     ...results.flatMap((each) => each.findings),
     ...methods.flatMap(({ include, exclude }) => checkPatterns([...include, ...exclude], file)),

@@ -87,9 +87,9 @@ async function checkRelease(
     }
     const unverified = await upstream.release(query, { signal: AbortSignal.any([signal, timeout]), hops: [] })
     const rules = { ...settings.verification, everSigned: false }
-    const { packages, refused, unanswered } = await authenticateRelease(unverified, rules, now)
+    const { packages, rejected, unfetched } = await authenticateRelease(unverified, rules, now)
     const [authenticated] = packages
-    const fault = refused[0]?.error ?? unanswered[0]?.error
+    const fault = rejected[0]?.error ?? unfetched[0]?.error
     if (authenticated === undefined) {
       const reason = fault?.message ?? `${name} is not published for ${formatPlatform(platform)}`
       return report.problem(`${name}: ${reason}`, fault ? getRemedy(fault, hostname) : invalidResponseRemedy(hostname))

@@ -43,7 +43,10 @@ Measures terraform init and the server against their peers on this machine, and 
 const DOCS = new URL('../../docs/', import.meta.url)
 
 const SECTIONS: Readonly<
-  Record<string, { tools: readonly BenchToolName[]; measure: (stage: BenchEnvironment) => Promise<BenchReportSection> }>
+  Record<
+    string,
+    { tools: readonly BenchToolName[]; measure: (testbed: BenchEnvironment) => Promise<BenchReportSection> }
+  >
 > = {
   init: { tools: ['terraform', 'terragrunt'], measure: measureTerraformInit },
   plain: { tools: ['terraform', 'tofu'], measure: measurePlainInit },
@@ -104,11 +107,11 @@ async function measureAll(
   names: readonly string[],
   { rounds, write }: { rounds: number; write: boolean },
 ): Promise<BenchReportSection[]> {
-  await using stage = await openBenchEnvironment(rounds)
+  await using testbed = await openBenchEnvironment(rounds)
   const sections: BenchReportSection[] = []
   for (const name of names) {
     console.error(`Measuring ${name}…`)
-    const section = await SECTIONS[name]?.measure(stage)
+    const section = await SECTIONS[name]?.measure(testbed)
     if (section === undefined) continue
     sections.push(section)
     console.log(`${formatSectionForTerminal(section)}\n`)

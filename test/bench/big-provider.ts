@@ -27,24 +27,24 @@ const RANDOM_EVERY = 24
 const published = new Map<string, Promise<string>>()
 
 /** Publishes a provider once, and returns the path of its archive. */
-export function publishBigProvider(stage: BenchEnvironment, big = BIG_PROVIDER): Promise<string> {
-  const archive = published.get(big.provider) ?? makeBig(stage, big)
+export function publishBigProvider(testbed: BenchEnvironment, big = BIG_PROVIDER): Promise<string> {
+  const archive = published.get(big.provider) ?? makeBig(testbed, big)
   published.set(big.provider, archive)
   return archive
 }
 
 async function makeBig(
-  stage: BenchEnvironment,
+  testbed: BenchEnvironment,
   { provider, version, program, blocks }: typeof BIG_PROVIDER,
 ): Promise<string> {
-  const path = join(stage.directory, `big-${blocks}.zip`)
+  const path = join(testbed.directory, `big-${blocks}.zip`)
   const zip = new ZipFile()
   const options = { mode: 0o100755, compressionLevel: 1, size: blocks * PROVIDER_BINARY_BLOCK_BYTES }
   zip.addReadStream(Readable.from(programBytes(blocks)), program, options)
   zip.end()
   await pipeline(zip.outputStream, createWriteStream(path))
-  await stage.publishOnce({ provider, version, platforms: ['linux_amd64'], archive: () => ({ path }) })
-  return getOriginArchivePath(stage, provider)
+  await testbed.publishOnce({ provider, version, platforms: ['linux_amd64'], archive: () => ({ path }) })
+  return getOriginArchivePath(testbed, provider)
 }
 
 /** Repeats one block, which is too long for the compressor to notice the repetition. */

@@ -29,24 +29,24 @@ other core. nginx serves the same bytes with the same certificate and \`sendfile
 once for all of them.`
 
 /** How fast cached archives are served over TLS, compared with nginx. */
-export async function measureCachedArchiveThroughput(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishBenchArchive(stage)
-  await using peer = await stage.startPeer(SERVER_CPU)
-  await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
-  await warmUp(stage, mirror)
+export async function measureCachedArchiveThroughput(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(testbed)
+  await using peer = await testbed.startPeer(SERVER_CPU)
+  await using mirror = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
+  await warmUp(testbed, mirror)
   const path = new URL(mirror.at(BENCH_ARCHIVE_PATH)).pathname
-  await stage.copyToPeer(path, getOriginArchivePath(stage, 'bench/archive'))
+  await testbed.copyToPeer(path, getOriginArchivePath(testbed, 'bench/archive'))
   const nginx = { url: `https://localhost:${peer.ports.filesTls}${path}`, service: peer.service }
   const rows: BenchReportRow[] = []
   for (const clients of CLIENTS) {
-    const count = clients === 32 ? Math.min(ROUNDS_OF_32, stage.rounds) : stage.rounds
+    const count = clients === 32 ? Math.min(ROUNDS_OF_32, testbed.rounds) : testbed.rounds
     const cpu: number[] = []
     const peaks: number[] = []
     const load = async (name: 'mirror' | 'nginx', url: string, service: MonitoredProcess): Promise<number> => {
       service.resetPeak()
       const before = service.cpuSeconds()
       const { bytes, seconds } = await downloadWithCurl(url, {
-        ...stage,
+        ...testbed,
         clients,
         repetitions: DOWNLOADS_PER_CLIENT[clients],
         cpu: CLIENT_CPU,
@@ -81,8 +81,8 @@ export async function measureCachedArchiveThroughput(stage: BenchEnvironment): P
 }
 
 /** Publishes the archive at the origin, once. */
-export async function publishBenchArchive(stage: BenchEnvironment): Promise<void> {
-  await stage.publishOnce({
+export async function publishBenchArchive(testbed: BenchEnvironment): Promise<void> {
+  await testbed.publishOnce({
     provider: 'bench/archive',
     version: '1.0.0',
     platforms: ['linux_amd64'],
@@ -98,8 +98,8 @@ export function getOriginArchivePath({ files }: BenchEnvironment, provider: stri
 }
 
 /** Makes the mirror cache the archive and its metadata, including `h1:`. */
-async function warmUp(stage: BenchEnvironment, mirror: BenchMirror): Promise<void> {
-  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
-  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage)
-  await waitForH1Hash(mirror.at('bench/archive/1.0.0.json'), stage.caFile)
+async function warmUp(testbed: BenchEnvironment, mirror: BenchMirror): Promise<void> {
+  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), testbed)
+  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), testbed)
+  await waitForH1Hash(mirror.at('bench/archive/1.0.0.json'), testbed.caFile)
 }

@@ -29,13 +29,13 @@ the latency and rate limits of a real registry.`
 type Candidate = 'cached' | 'nginx' | 'cold' | 'origin'
 
 /** What happens when all pipelines of a company start together. */
-export async function measureConcurrentInits(stage: BenchEnvironment): Promise<BenchReportSection> {
-  const toOrigin = await publish(stage)
-  await using peer = await stage.startPeer(SERVER_CPU)
-  await using cached = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
-  await fill(stage, cached)
-  const bursts = new InitBurstRunner(stage)
-  const rate = await BenchmarkRounds.run<Candidate>(Math.min(stage.rounds, ROUNDS), {
+export async function measureConcurrentInits(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  const toOrigin = await publish(testbed)
+  await using peer = await testbed.startPeer(SERVER_CPU)
+  await using cached = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
+  await fill(testbed, cached)
+  const bursts = new InitBurstRunner(testbed)
+  const rate = await BenchmarkRounds.run<Candidate>(Math.min(testbed.rounds, ROUNDS), {
     cached: () => bursts.runAtMirror('cached', cached),
     nginx: () => bursts.run('nginx', listInitRequestsToMirror(peer.ports.filesTls, PROVIDERS)),
     cold: () => bursts.runCold(),
@@ -72,16 +72,16 @@ class InitBurstRunner {
   readonly slowestDocument = new BenchmarkRounds<Candidate>()
   readonly cpuMs = new BenchmarkRounds<Candidate>()
   readonly memory = new BenchmarkRounds<Candidate>()
-  readonly #stage: BenchEnvironment
+  readonly #testbed: BenchEnvironment
 
-  constructor(stage: BenchEnvironment) {
-    this.#stage = stage
+  constructor(testbed: BenchEnvironment) {
+    this.#testbed = testbed
   }
 
   async run(name: Candidate, requests: readonly TerraformInitRequest[]): Promise<number> {
     const startedAt = performance.now()
     const inits = await Promise.all(
-      Array.from({ length: INITS }, () => replayInitRequests(requests, this.#stage.caFile)),
+      Array.from({ length: INITS }, () => replayInitRequests(requests, this.#testbed.caFile)),
     )
     if (inits.some(({ bytes }) => bytes < INIT_MB * 1e6)) throw new Error(`${name}: an init got too few bytes`)
     this.slowest.add(name, Math.max(...inits.map(({ seconds }) => seconds)))
@@ -99,10 +99,10 @@ class InitBurstRunner {
   }
 
   async runCold(): Promise<number> {
-    await using mirror = await this.#stage.startMirror({ tls: true, cpu: SERVER_CPU })
-    await this.#stage.archiveFetches()
+    await using mirror = await this.#testbed.startMirror({ tls: true, cpu: SERVER_CPU })
+    await this.#testbed.archiveFetches()
     const rate = await this.runAtMirror('cold', mirror)
-    const fetches = await this.#stage.archiveFetches()
+    const fetches = await this.#testbed.archiveFetches()
     if (fetches !== PROVIDERS.length) throw new Error(`the origin was asked for ${fetches} archives`)
     return rate
   }
@@ -120,15 +120,20 @@ async function publish({ files, origin }: BenchEnvironment): Promise<TerraformIn
 }
 
 /** Caches everything, and gives the peer the same files. */
-async function fill(stage: BenchEnvironment, mirror: BenchMirror): Promise<void> {
-  await replayInitRequests(listInitRequestsToMirror(mirror.port, PROVIDERS), stage.caFile)
+async function fill(testbed: BenchEnvironment, mirror: BenchMirror): Promise<void> {
+  await replayInitRequests(listInitRequestsToMirror(mirror.port, PROVIDERS), testbed.caFile)
   for (const provider of PROVIDERS) {
-    await waitForH1Hash(mirror.at(`${provider}/1.0.0.json`), stage.caFile)
+    await waitForH1Hash(mirror.at(`${provider}/1.0.0.json`), testbed.caFile)
     const directory = `/providers/${BENCH_REGISTRY_HOST}/${provider}`
-    await stage.copyToPeer(`${directory}/1.0.0/linux_amd64/archive.zip`, getOriginArchivePath(stage, provider))
+    await testbed.copyToPeer(`${directory}/1.0.0/linux_amd64/archive.zip`, getOriginArchivePath(testbed, provider))
     for (const name of ['index.json', '1.0.0.json']) {
-      const document = await runBenchTool('curl', ['-fsS', '--cacert', stage.caFile, mirror.at(`${provider}/${name}`)])
-      await stage.copyToPeer(`${directory}/${name}`, Buffer.from(document))
+      const document = await runBenchTool('curl', [
+        '-fsS',
+        '--cacert',
+        testbed.caFile,
+        mirror.at(`${provider}/${name}`),
+      ])
+      await testbed.copyToPeer(`${directory}/${name}`, Buffer.from(document))
     }
   }
 }

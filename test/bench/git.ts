@@ -39,35 +39,35 @@ interface Clones {
 type Round = Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'large' | 'distinct' | 'saturated' | 'alone', number>
 
 /** Metadata latency while a git repository is fetched and cloned. */
-export async function measureLatencyDuringGitClones(stage: BenchEnvironment): Promise<BenchReportSection> {
+export async function measureLatencyDuringGitClones(testbed: BenchEnvironment): Promise<BenchReportSection> {
   await using origin = await startOrigin({ hosts: [GIT_HOST] })
   await using repository = await TestGitRepository.create()
   await repository.commit({ 'main.tf': randomBytes(1_000_000).toString('base64') }, { tag: 'v1.0.0' })
   await using large = await TestGitRepository.create()
   await large.commit({ 'main.tf': randomBytes(LARGE_MB * 1_000_000).toString('base64') }, { tag: 'v1.0.0' })
-  const caFile = join(stage.directory, 'git-ca.pem')
+  const caFile = join(testbed.directory, 'git-ca.pem')
   await writeFile(caFile, origin.caPem)
-  await stage.publishOnce({ provider: 'bench/git', version: '1.0.0' })
+  await testbed.publishOnce({ provider: 'bench/git', version: '1.0.0' })
   const config = {
     git: { [GIT_HOST]: { include: ['**'], address: origin.address } },
     hosts: { [GIT_HOST]: { caFile } },
   }
-  await using mirror = await stage.startMirror({ tls: true, config })
+  await using mirror = await testbed.startMirror({ tls: true, config })
   const metadataUrl = mirror.at('bench/git/1.0.0.json')
-  await downloadWithCurl(metadataUrl, stage)
-  const clones = join(stage.directory, 'clones')
+  await downloadWithCurl(metadataUrl, testbed)
+  const clones = join(testbed.directory, 'clones')
   let count = 0
   const clone = ({ priority = IDLE, of = repository, isDirect = false, isDistinct = false }: Clones): Promise<void> => {
     const name = `bench/${count++}-${isDistinct ? '{}' : 'all'}`
     for (let client = 1; client <= CLIENTS; client++)
       origin.serveGit(name.replace('{}', `${client}`), { path: of.path })
-    const [base, trusted] = isDirect ? [origin.url(), caFile] : [`${mirror.url}git/${GIT_HOST}/`, stage.caFile]
+    const [base, trusted] = isDirect ? [origin.url(), caFile] : [`${mirror.url}git/${GIT_HOST}/`, testbed.caFile]
     return cloneConcurrently(`${base}git/${name}.git`, { into: join(clones, `${count}`), trusted, priority })
   }
   const latencyWhileCloning = (kind: Clones): Promise<number> =>
-    measureP99LatencyDuring(stage, metadataUrl, () => clone(kind))
+    measureP99LatencyDuring(testbed, metadataUrl, () => clone(kind))
   const rounds: Round[] = []
-  for (let round = 0; round < stage.rounds; round++) {
+  for (let round = 0; round < testbed.rounds; round++) {
     origin.reset()
     rounds.push({
       idle: await latencyWhileCloning({}),

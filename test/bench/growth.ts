@@ -22,8 +22,8 @@ const METHOD = `Each job runs once with 1,000 and once with 10,000 tiny, unsigne
 thread between two timer ticks. No client gets a response during a pause.`
 
 /** How the jobs slow down as the cache grows. */
-export async function measureJobsAsCacheGrows(stage: BenchEnvironment): Promise<BenchReportSection> {
-  const [few, many] = [await runJobs(stage, 1_000), await runJobs(stage, 10_000)]
+export async function measureJobsAsCacheGrows(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  const [few, many] = [await runJobs(testbed, 1_000), await runJobs(testbed, 10_000)]
   const rows = few.flatMap((from, index) => {
     const { job, seconds, pauseMs } = many[index] ?? from
     const pause = rowWithoutTarget(
@@ -41,7 +41,7 @@ export async function measureJobsAsCacheGrows(stage: BenchEnvironment): Promise<
   return { title: 'From 1,000 to 10,000 archives', method: METHOD, rows }
 }
 
-async function runJobs(stage: BenchEnvironment, archives: number) {
+async function runJobs(testbed: BenchEnvironment, archives: number) {
   await using laptop = await TestLaptop.create()
   const dataDir = join(laptop.root, 'data')
   const length = archives / GENERATED_PACKAGE_PLATFORMS.length
@@ -49,7 +49,7 @@ async function runJobs(stage: BenchEnvironment, archives: number) {
   await laptop.write({ versions: Array.from({ length }, (_, minor) => `${provider}@1.${minor}.0\n`).join('') })
   const [port] = await freePorts(1)
   const start = (config: Record<string, unknown>) =>
-    stage.startMirror({ tls: false, dataDir, env: LOOP_DELAY_ENV, config })
+    testbed.startMirror({ tls: false, dataDir, env: LOOP_DELAY_ENV, config })
   const costs: { job: string; seconds: number; pauseMs: number }[] = []
   async function measure(job: string, mirror: BenchMirror, work: () => Promise<void>): Promise<void> {
     await readLongestEventLoopBlock(mirror)

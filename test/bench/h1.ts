@@ -23,12 +23,12 @@ const METHOD = `Time from the last byte of a download until \`VERSION.json\` has
 The peer is \`unzip -p\` piped into \`openssl dgst -sha256\`. The mirror's process measures how long its event loop is blocked during that time.`
 
 /** How long the mirror takes to compute the `h1:` hash of a large provider. */
-export async function measureH1HashTime(stage: BenchEnvironment): Promise<BenchReportSection> {
-  const zip = await publishBigProvider(stage)
+export async function measureH1HashTime(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  const zip = await publishBigProvider(testbed)
   const blocks: number[] = []
-  const seconds = await BenchmarkRounds.run(Math.min(stage.rounds, ROUNDS), {
+  const seconds = await BenchmarkRounds.run(Math.min(testbed.rounds, ROUNDS), {
     mirror: async () => {
-      const { h1Seconds, blockMs } = await computeByMirror(stage)
+      const { h1Seconds, blockMs } = await computeByMirror(testbed)
       blocks.push(blockMs)
       return h1Seconds
     },
@@ -46,12 +46,12 @@ export async function measureH1HashTime(stage: BenchEnvironment): Promise<BenchR
   }
 }
 
-async function computeByMirror(stage: BenchEnvironment): Promise<{ h1Seconds: number; blockMs: number }> {
-  await using mirror = await stage.startMirror({ tls: false, env: LOOP_DELAY_ENV })
+async function computeByMirror(testbed: BenchEnvironment): Promise<{ h1Seconds: number; blockMs: number }> {
+  await using mirror = await testbed.startMirror({ tls: false, env: LOOP_DELAY_ENV })
   const document = mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}.json`)
-  await downloadWithCurl(document, stage)
+  await downloadWithCurl(document, testbed)
   await readLongestEventLoopBlock(mirror)
-  await downloadWithCurl(mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}/linux_amd64/archive.zip`), stage)
+  await downloadWithCurl(mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}/linux_amd64/archive.zip`), testbed)
   const startedAt = performance.now()
   for (;;) {
     const text = await (await fetch(document)).text()

@@ -36,12 +36,12 @@ hashicorp/aws.
 - "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can do less. Smaller times in other rows are noise.`
 
 /** How long `terraform init` takes with each kind of cache. */
-export async function measureTerraformInit(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishBigProvider(stage)
-  await using mirror = await stage.startMirror({ tls: true })
+export async function measureTerraformInit(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBigProvider(testbed)
+  await using mirror = await testbed.startMirror({ tls: true })
   await using laptop = await TestLaptop.create()
   const { home, cache } = laptop
-  const { caFile, origin } = stage
+  const { caFile, origin } = testbed
   await laptop.write({
     'origin.tfrc': formatHostBlock(BENCH_REGISTRY_HOST, {
       'providers.v1': `https://localhost:${origin.slow}/v1/providers/`,
@@ -108,7 +108,7 @@ export async function measureTerraformInit(stage: BenchEnvironment): Promise<Ben
   // The first run also writes the lock file.
   for (const run of Object.values(warm)) await run()
   await waitForH1Hash(mirror.at(`${BIG_PROVIDER.provider}/${BIG_PROVIDER.version}.json`), caFile)
-  const seconds = await BenchmarkRounds.run(stage.rounds, {
+  const seconds = await BenchmarkRounds.run(testbed.rounds, {
     ...warm,
     origin: () => time(INIT, using('origin')),
     mirror: () => time(INIT, using('mirror')),

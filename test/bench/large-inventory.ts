@@ -36,14 +36,14 @@ setup page shows the number of packages. Memory is measured ${REST_MS / 1_000} s
 HTTP, and always from records that it has not read before.`
 
 /** How the mirror copes with many packages. */
-export async function measureLargeInventory(stage: BenchEnvironment): Promise<BenchReportSection> {
-  const dataDir = join(stage.directory, 'data-stock')
+export async function measureLargeInventory(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  const dataDir = join(testbed.directory, 'data-stock')
   await fillDataDirectory(dataDir, PACKAGES)
-  const rebuilt = await startOnce(stage, dataDir, async () => waitForSnapshot(dataDir))
+  const rebuilt = await startOnce(testbed, dataDir, async () => waitForSnapshot(dataDir))
   const complete: number[] = []
   const resident: number[] = []
   for (let start = 0; start < STARTS; start += 1) {
-    const { completeMs } = await startOnce(stage, dataDir, async (mirror) => {
+    const { completeMs } = await startOnce(testbed, dataDir, async (mirror) => {
       await sleep(REST_MS)
       resident.push(mirror.service.peakMB())
     })
@@ -62,12 +62,12 @@ export async function measureLargeInventory(stage: BenchEnvironment): Promise<Be
 }
 
 async function startOnce(
-  stage: BenchEnvironment,
+  testbed: BenchEnvironment,
   dataDir: string,
   then: (mirror: BenchMirror) => Promise<void>,
 ): Promise<{ completeMs: number }> {
   const startedAt = performance.now()
-  await using mirror = await stage.startMirror({ tls: false, dataDir })
+  await using mirror = await testbed.startMirror({ tls: false, dataDir })
   await pollUntil(async () => (await countCachedPackages(mirror)) === PACKAGES)
   const completeMs = performance.now() - startedAt
   await then(mirror)

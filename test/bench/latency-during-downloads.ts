@@ -15,18 +15,18 @@ const METHOD = `\`wrk -t1 -c8\` requests \`VERSION.json\` while 8 clients downlo
 downloading clients run with \`nice\`, so that the latency is the server's.`
 
 /** Metadata latency while archives are being downloaded. */
-export async function measureLatencyDuringDownloads(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishBenchArchive(stage)
-  await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
+export async function measureLatencyDuringDownloads(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(testbed)
+  await using mirror = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
   const metadataUrl = mirror.at('bench/archive/1.0.0.json')
-  await downloadWithCurl(metadataUrl, stage)
-  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage)
+  await downloadWithCurl(metadataUrl, testbed)
+  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), testbed)
   await runWrkLoadTest(metadataUrl, { seconds: 1, connections: CONNECTIONS })
   const alone: number[] = []
   const duringDownloads: number[] = []
-  for (let round = 0; round < stage.rounds; round++) {
+  for (let round = 0; round < testbed.rounds; round++) {
     alone.push((await runWrkLoadTest(metadataUrl, { seconds: 1, connections: CONNECTIONS })).p99Ms)
-    const options = { ...stage, clients: DOWNLOADS, repetitions: 100 }
+    const options = { ...testbed, clients: DOWNLOADS, repetitions: 100 }
     const command = ['-n', '19', resolveToolPath('taskset'), '-c', CLIENT_CPU, resolveToolPath('curl')]
     const downloads = spawn('nice', [...command, ...curlArguments(mirror.at(BENCH_ARCHIVE_PATH), options)], {
       stdio: 'ignore',

@@ -15,26 +15,26 @@ const METHOD = `Peak resident memory while clients download a cached archive of 
 in the rows that say "after a fetch". After a fetch, it has also loaded the code for origins and signatures, and started the thread for \`h1:\`.
 Clients share buffers only if they download the same archive.`
 
-export async function measureMemoryWithManyClients(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await stage.publishOnce({
+export async function measureMemoryWithManyClients(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await testbed.publishOnce({
     provider: 'bench/crowd',
     version: '1.0.0',
     platforms: ['linux_amd64'],
     archiveBytes: ARCHIVE_BYTES,
   })
-  await stage.publishOnce({
+  await testbed.publishOnce({
     provider: 'bench/many',
     version: '1.0.0',
     platforms: PLATFORMS,
     archiveBytes: ARCHIVE_BYTES,
   })
   const memory = new BenchmarkRounds<'different' | 'afterFetch' | 'all' | 'each'>()
-  for (let round = 0; round < Math.min(stage.rounds, ROUNDS); round++) {
-    const { dataDir, peakMB } = await serve(stage, CLIENTS)
-    const half = await serve(stage, CLIENTS / 2, dataDir)
-    const all = await serve(stage, CLIENTS, dataDir)
+  for (let round = 0; round < Math.min(testbed.rounds, ROUNDS); round++) {
+    const { dataDir, peakMB } = await serve(testbed, CLIENTS)
+    const half = await serve(testbed, CLIENTS / 2, dataDir)
+    const all = await serve(testbed, CLIENTS, dataDir)
     memory.add('afterFetch', peakMB)
-    memory.add('different', await serveDifferent(stage))
+    memory.add('different', await serveDifferent(testbed))
     memory.add('all', all.peakMB)
     memory.add('each', (all.peakMB - half.peakMB) / (CLIENTS / 2))
   }
@@ -53,23 +53,23 @@ export async function measureMemoryWithManyClients(stage: BenchEnvironment): Pro
   return { title: 'Memory with many clients', method: METHOD, rows }
 }
 
-async function serveDifferent(stage: BenchEnvironment): Promise<number> {
-  await using mirror = await stage.startMirror({ tls: true })
+async function serveDifferent(testbed: BenchEnvironment): Promise<number> {
+  await using mirror = await testbed.startMirror({ tls: true })
   const urls = PLATFORMS.map((platform) => mirror.at(`bench/many/1.0.0/${platform}/archive.zip`))
-  for (const url of urls) await downloadWithCurl(url, stage)
-  await Promise.all(urls.map((url) => downloadWithCurl(url, { ...stage, clients: CLIENTS / urls.length })))
+  for (const url of urls) await downloadWithCurl(url, testbed)
+  await Promise.all(urls.map((url) => downloadWithCurl(url, { ...testbed, clients: CLIENTS / urls.length })))
   return mirror.service.peakMB()
 }
 
 /** Without `dataDir`, the mirror fetches the archive first. */
 async function serve(
-  stage: BenchEnvironment,
+  testbed: BenchEnvironment,
   clients: number,
   dataDir?: string,
 ): Promise<{ dataDir: string; peakMB: number }> {
-  await using mirror = await stage.startMirror({ tls: true, ...(dataDir === undefined ? {} : { dataDir }) })
-  await downloadWithCurl(mirror.at(ARCHIVE), stage)
-  if (dataDir === undefined) await waitForH1Hash(mirror.at('bench/crowd/1.0.0.json'), stage.caFile)
-  await downloadWithCurl(mirror.at(ARCHIVE), { ...stage, clients })
+  await using mirror = await testbed.startMirror({ tls: true, ...(dataDir === undefined ? {} : { dataDir }) })
+  await downloadWithCurl(mirror.at(ARCHIVE), testbed)
+  if (dataDir === undefined) await waitForH1Hash(mirror.at('bench/crowd/1.0.0.json'), testbed.caFile)
+  await downloadWithCurl(mirror.at(ARCHIVE), { ...testbed, clients })
   return { dataDir: mirror.dataDir, peakMB: mirror.service.peakMB() }
 }

@@ -26,11 +26,11 @@ const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that sh
 Terragrunt's provider cache downloads from the same mirror. Disk space includes the cache, and counts hard links once.`
 
 /** How long `init` takes in a repository with many root modules. */
-export async function measureManyRootModules(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishBigProvider(stage, MEDIUM_PROVIDER)
-  await using mirror = await stage.startMirror({ tls: true })
+export async function measureManyRootModules(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBigProvider(testbed, MEDIUM_PROVIDER)
+  await using mirror = await testbed.startMirror({ tls: true })
   await using laptop = await TestLaptop.create()
-  const { caFile } = stage
+  const { caFile } = testbed
   await laptop.write({
     'registry.tfrc': formatHostBlock(BENCH_REGISTRY_HOST, {
       'providers.v1': `${mirror.url}v1/providers/${BENCH_REGISTRY_HOST}/`,
@@ -74,7 +74,7 @@ export async function measureManyRootModules(stage: BenchEnvironment): Promise<B
     return seconds
   }
 
-  const seconds = await BenchmarkRounds.run(stage.rounds, {
+  const seconds = await BenchmarkRounds.run(testbed.rounds, {
     mirror: () => time('mirror', { isLocked: false }),
     terragrunt: () => time('terragrunt', { isLocked: false }),
     exec: () => time('exec', { isLocked: false }),

@@ -14,18 +14,18 @@ const METHOD = `Resident memory of the process, with the options of \`npm start\
 peaks: while ${DOWNLOADS} clients download, and while an archive of 150 MB is fetched, verified and hashed.`
 
 /** How much memory a mirror takes. */
-export async function measureMemory(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishBenchArchive(stage)
+export async function measureMemory(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(testbed)
   const idle: number[] = []
   const busy: number[] = []
   const cold: number[] = []
-  for (let round = 0; round < Math.min(stage.rounds, ROUNDS); round++) {
-    const { dataDir, peakMB } = await fetchOnce(stage)
+  for (let round = 0; round < Math.min(testbed.rounds, ROUNDS); round++) {
+    const { dataDir, peakMB } = await fetchOnce(testbed)
     cold.push(peakMB)
-    await using mirror = await stage.startMirror({ tls: true, dataDir })
+    await using mirror = await testbed.startMirror({ tls: true, dataDir })
     await sleep(REST_MS)
     idle.push(mirror.service.residentMB())
-    await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...stage, clients: DOWNLOADS })
+    await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...testbed, clients: DOWNLOADS })
     busy.push(mirror.service.peakMB())
   }
   const rows: BenchReportRow[] = [
@@ -37,10 +37,10 @@ export async function measureMemory(stage: BenchEnvironment): Promise<BenchRepor
 }
 
 /** Starts a mirror, has it fetch the archive, and stops it. */
-async function fetchOnce(stage: BenchEnvironment): Promise<{ dataDir: string; peakMB: number }> {
-  await using mirror = await stage.startMirror({ tls: true })
-  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
-  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage)
-  await waitForH1Hash(mirror.at('bench/archive/1.0.0.json'), stage.caFile)
+async function fetchOnce(testbed: BenchEnvironment): Promise<{ dataDir: string; peakMB: number }> {
+  await using mirror = await testbed.startMirror({ tls: true })
+  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), testbed)
+  await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), testbed)
+  await waitForH1Hash(mirror.at('bench/archive/1.0.0.json'), testbed.caFile)
   return { dataDir: mirror.dataDir, peakMB: mirror.service.peakMB() }
 }

@@ -11,13 +11,13 @@ const PROBE = fileURLToPath(new URL('./paced-probe.ts', import.meta.url))
  * @throws Error if a request fails
  */
 export async function measureP99LatencyDuring(
-  stage: BenchEnvironment,
+  testbed: BenchEnvironment,
   url: string,
   work: () => Promise<unknown>,
 ): Promise<number> {
   await using probe = new MonitoredProcess({
-    command: [process.execPath, PROBE, url, stage.caFile, String(PROBE_REQUESTS_PER_SECOND)],
-    logFile: join(stage.directory, 'probe.log'),
+    command: [process.execPath, PROBE, url, testbed.caFile, String(PROBE_REQUESTS_PER_SECOND)],
+    logFile: join(testbed.directory, 'probe.log'),
   })
   await probe.waitForLine(/^ready$/m)
   await work()

@@ -38,25 +38,25 @@ interface Candidate {
 }
 
 /** Metadata requests per second, compared with nginx. */
-export async function measureMetadataThroughput(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishDocuments(stage)
-  await using peer = await stage.startPeer(SERVER_CPU)
+export async function measureMetadataThroughput(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishDocuments(testbed)
+  await using peer = await testbed.startPeer(SERVER_CPU)
   const rows = [
-    ...(await measurePlain(stage, peer)),
-    ...(await measureTls(stage, peer)),
-    ...(await measureLogged(stage, peer)),
+    ...(await measurePlain(testbed, peer)),
+    ...(await measureTls(testbed, peer)),
+    ...(await measureLogged(testbed, peer)),
   ]
   return { title: 'Metadata', method: METHOD, rows }
 }
 
 /** What a token adds to the cost of a metadata request. */
-export async function measureTokenAuthOverhead(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishDocuments(stage)
+export async function measureTokenAuthOverhead(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishDocuments(testbed)
   const token = `tmr_${randomBytes(32).toString('base64url')}`
   const auth = { tokens: { bench: { sha256: createHash('sha256').update(token).digest('hex') } } }
-  await using open = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
-  await using authenticated = await stage.startMirror({ tls: true, cpu: SERVER_CPU, config: { auth } })
-  const { rate, cpu } = await compareThroughput(stage.rounds, {
+  await using open = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
+  await using authenticated = await testbed.startMirror({ tls: true, cpu: SERVER_CPU, config: { auth } })
+  const { rate, cpu } = await compareThroughput(testbed.rounds, {
     token: {
       url: authenticated.at(VERSION),
       service: authenticated.service,
@@ -71,19 +71,19 @@ export async function measureTokenAuthOverhead(stage: BenchEnvironment): Promise
   return { title: 'Metadata with a token', method: TOKEN_METHOD, rows }
 }
 
-async function publishDocuments(stage: BenchEnvironment): Promise<void> {
-  await stage.publishOnce(
+async function publishDocuments(testbed: BenchEnvironment): Promise<void> {
+  await testbed.publishOnce(
     { provider: 'bench/documents', version: '1.0.0', platforms: METADATA_BENCH_PLATFORMS },
     OLD_VERSIONS,
   )
 }
 
-async function measurePlain(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
-  await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU })
+async function measurePlain(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using mirror = await testbed.startMirror({ tls: false, cpu: SERVER_CPU })
   const rows: BenchReportRow[] = []
   for (const [what, path] of Object.entries({ '`VERSION.json`': VERSION, '`index.json`': INDEX })) {
-    const bytes = await copyDocument(stage, mirror, path)
-    const { rate, cpu } = await compareThroughput(stage.rounds, {
+    const bytes = await copyDocument(testbed, mirror, path)
+    const { rate, cpu } = await compareThroughput(testbed.rounds, {
       mirror: { url: mirror.at(path), service: mirror.service },
       compressed: { url: mirror.at(path), service: mirror.service, headers: { 'Accept-Encoding': 'gzip' } },
       static: atPeer(peer, peer.ports.files, mirror.at(path)),
@@ -105,10 +105,10 @@ async function measurePlain(stage: BenchEnvironment, peer: NginxBaseline): Promi
   return rows
 }
 
-async function measureTls(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
-  await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
+async function measureTls(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using mirror = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
   const url = mirror.at(VERSION)
-  const { rate } = await compareThroughput(stage.rounds, {
+  const { rate } = await compareThroughput(testbed.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesTls, url),
   })
@@ -120,10 +120,10 @@ async function measureTls(stage: BenchEnvironment, peer: NginxBaseline): Promise
   ]
 }
 
-async function measureLogged(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
-  await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU, accessLog: true })
+async function measureLogged(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using mirror = await testbed.startMirror({ tls: false, cpu: SERVER_CPU, accessLog: true })
   const url = mirror.at(VERSION)
-  const { rate, cpu } = await compareThroughput(stage.rounds, {
+  const { rate, cpu } = await compareThroughput(testbed.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesLogged, url),
   })
@@ -170,11 +170,11 @@ async function compareThroughput<Name extends string>(
 }
 
 /** Copies the mirror's response to the peer, and returns its size in bytes. */
-async function copyDocument(stage: BenchEnvironment, mirror: BenchMirror, path: string): Promise<number> {
+async function copyDocument(testbed: BenchEnvironment, mirror: BenchMirror, path: string): Promise<number> {
   const url = mirror.at(path)
   const response = await fetch(url)
   if (response.status !== 200) throw new Error(`${url}: ${response.status} ${await response.text()}`)
   const bytes = new Uint8Array(await response.arrayBuffer())
-  await stage.copyToPeer(new URL(url).pathname, bytes)
+  await testbed.copyToPeer(new URL(url).pathname, bytes)
   return bytes.length
 }

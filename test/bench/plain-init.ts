@@ -36,35 +36,35 @@ const REQUESTS_METHOD = `The requests that reach the origin for one \`init\` of 
 service discovery is not counted in any row. The mirror's background work is counted until the origin has been idle for ${QUIET_MS / 1_000} s.`
 
 /** How long both clients take with nothing but a URL. */
-export async function measurePlainInit(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await using mirror = await stage.startMirror({ tls: true, config: { archives: { uncompressed: true } } })
-  await using peer = await stage.startPeer()
-  await fillPeer(stage, await publishBigProvider(stage, SMALL_PROVIDER))
+export async function measurePlainInit(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await using mirror = await testbed.startMirror({ tls: true, config: { archives: { uncompressed: true } } })
+  await using peer = await testbed.startPeer()
+  await fillPeer(testbed, await publishBigProvider(testbed, SMALL_PROVIDER))
   const configs = {
-    origin: originConfig(stage),
+    origin: originConfig(testbed),
     nginx: networkMirrorConfig(`https://localhost:${peer.ports.filesTls}/`),
     mirror: networkMirrorConfig(`${mirror.url}providers/`),
     'uncompressed URL': networkMirrorConfig(`${mirror.url}providers-uncompressed/`),
   }
   const main = { 'main.tf': formatRequiredProviders({ big: SMALL_PROVIDER.version }) }
-  await init(stage, 'terraform', configs['uncompressed URL'], main)
+  await init(testbed, 'terraform', configs['uncompressed URL'], main)
   const document = `${mirror.url}providers-uncompressed/${BENCH_REGISTRY_HOST}/${SMALL_PROVIDER.provider}/${SMALL_PROVIDER.version}.json`
-  await pollUntil(async () => !(await waitForH1Hash(document, stage.caFile)).includes('"zh:'), 200)
+  await pollUntil(async () => !(await waitForH1Hash(document, testbed.caFile)).includes('"zh:'), 200)
   const rows: BenchReportRow[] = []
   for (const [client, tool] of CLIENTS) {
-    const locked = { ...main, [LOCK_FILE]: (await init(stage, tool, configs.origin, main)).lockFile }
+    const locked = { ...main, [LOCK_FILE]: (await init(testbed, tool, configs.origin, main)).lockFile }
     for (const files of [locked, main]) {
       const cpu = new BenchmarkRounds<string>()
       const candidate = (source: string, config: string) => async () => {
         const before = mirror.service.writtenBytes()
-        const { seconds, cpuSeconds } = await init(stage, tool, config, files)
+        const { seconds, cpuSeconds } = await init(testbed, tool, config, files)
         const isCopy = mirror.service.writtenBytes() - before >= SMALL_PROVIDER.blocks * PROVIDER_BINARY_BLOCK_BYTES
         if (isCopy !== (source === 'uncompressed URL')) throw new Error(`${source}: ${client} got the wrong archive`)
         cpu.add(source, cpuSeconds)
         return seconds
       }
       const candidates = Object.entries(configs).map(([source, config]) => [source, candidate(source, config)])
-      const clock = await BenchmarkRounds.run<string>(stage.rounds, Object.fromEntries(candidates))
+      const clock = await BenchmarkRounds.run<string>(testbed.rounds, Object.fromEntries(candidates))
       const what = `${client}, ${files === locked ? 'lock file' : 'no lock file'}`
       for (const source of Object.keys(configs))
         rows.push(
@@ -91,25 +91,25 @@ export async function measurePlainInit(stage: BenchEnvironment): Promise<BenchRe
 }
 
 /** What an `init` costs the origin. */
-export async function measureOriginRequests(stage: BenchEnvironment): Promise<BenchReportSection> {
+export async function measureOriginRequests(testbed: BenchEnvironment): Promise<BenchReportSection> {
   const versions = Object.fromEntries([...'abcde'].map((name) => [name, '1.0.0']))
   for (const [name, version] of Object.entries(versions))
-    await stage.publishOnce({
+    await testbed.publishOnce({
       provider: `acme/${name}`,
       version,
       platforms: [...METADATA_BENCH_PLATFORMS, 'windows_arm64'],
     })
-  const total = async () => (await stage.originRequests()).filter((line) => !line.includes('/.well-known/')).length
+  const total = async () => (await testbed.originRequests()).filter((line) => !line.includes('/.well-known/')).length
   const rows: BenchReportRow[] = []
   for (const [client, tool] of CLIENTS) {
-    await using mirror = await stage.startMirror({
+    await using mirror = await testbed.startMirror({
       tls: true,
       config: { freshness: { versions: `${TTL_MS / 1_000}s` } },
     })
     let seen = await total()
     const count = async (what: string, most?: number, config = networkMirrorConfig(`${mirror.url}providers/`)) => {
       const before = seen
-      await init(stage, tool, config, { 'main.tf': formatRequiredProviders(versions) })
+      await init(testbed, tool, config, { 'main.tf': formatRequiredProviders(versions) })
       do {
         seen = await total()
         await sleep(QUIET_MS)
@@ -118,7 +118,7 @@ export async function measureOriginRequests(stage: BenchEnvironment): Promise<Be
       rows.push({ ...rowWithoutTarget(`${client}, ${what}`, `${seen - before}`), ...target })
       return seen - before
     }
-    await count('empty cache', await count('without a mirror', undefined, originConfig(stage)))
+    await count('empty cache', await count('without a mirror', undefined, originConfig(testbed)))
     await count('cached', 0)
     await sleep(TTL_MS - QUIET_MS)
     await count('cached, after `freshness.versions`', Object.keys(versions).length)

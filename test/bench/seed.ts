@@ -19,15 +19,15 @@ const METHOD = `Time from process start until a mirror with an empty data direct
 signed providers, each of the size of hashicorp/aws. The peer runs \`cp\`, \`sync\` and \`openssl sha256\` on the same file, which is in the page cache.`
 
 /** How long a sidecar takes to import its seed. */
-export async function measureSeedImport(stage: BenchEnvironment): Promise<BenchReportSection> {
-  const seed = await createSeed(stage)
-  const target = join(stage.directory, 'seeded')
+export async function measureSeedImport(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  const seed = await createSeed(testbed)
+  const target = join(testbed.directory, 'seeded')
   const start = async () => {
-    await using mirror = await stage.startMirror({ tls: true, dataDir: target, config: { seed } })
+    await using mirror = await testbed.startMirror({ tls: true, dataDir: target, config: { seed } })
     return { seconds: mirror.readyMs / 1_000, cpu: mirror.service.cpuSeconds(), peak: mirror.service.peakMB() }
   }
   const figures = new BenchmarkRounds<'cpu' | 'peak' | 'restart'>()
-  const times = await BenchmarkRounds.run(stage.rounds, {
+  const times = await BenchmarkRounds.run(testbed.rounds, {
     async mirror() {
       const { seconds, cpu, peak } = await start()
       figures.add('cpu', cpu)
@@ -62,19 +62,19 @@ export async function measureSeedImport(stage: BenchEnvironment): Promise<BenchR
   return { title: 'Seeding', method: METHOD, rows }
 }
 
-async function createSeed(stage: BenchEnvironment): Promise<string> {
-  const zip = await readFile(await publishBigProvider(stage))
+async function createSeed(testbed: BenchEnvironment): Promise<string> {
+  const zip = await readFile(await publishBigProvider(testbed))
   const admin = { listen: { port: await freePort() }, token: 'the-admin-token-of-the-benchmark-mirror' }
-  await using online = await stage.startMirror({ tls: false, config: { admin } })
+  await using online = await testbed.startMirror({ tls: false, config: { admin } })
   for (let count = 0; count * zip.length < SEED_BYTES; count++) {
     const provider = `seed/big${count}`
-    const path = join(stage.directory, `seed-${count}.zip`)
+    const path = join(testbed.directory, `seed-${count}.zip`)
     // A zip comment of one byte makes each archive a different blob.
     await writeFile(path, [zip.subarray(0, -2), Buffer.from([1, 0, count])])
-    await stage.publishOnce({ provider, version: '1.0.0', platforms: ['linux_amd64'], archive: () => ({ path }) })
-    await downloadWithCurl(online.at(`${provider}/1.0.0/linux_amd64/archive.zip`), stage)
+    await testbed.publishOnce({ provider, version: '1.0.0', platforms: ['linux_amd64'], archive: () => ({ path }) })
+    await downloadWithCurl(online.at(`${provider}/1.0.0/linux_amd64/archive.zip`), testbed)
   }
-  const seed = join(stage.directory, 'seed.tar')
+  const seed = join(testbed.directory, 'seed.tar')
   const url = `http://127.0.0.1:${admin.listen.port}/admin/api/v1/export`
   await runBenchTool('curl', ['-fsS', '--oauth2-bearer', admin.token, '-o', seed, url])
   await runBenchTool('sync', ['--file-system', seed])

@@ -22,13 +22,13 @@ const COLD_STARTS = 3
 const METHOD = `Time from process start until the mirror prints that it is serving, with ${STARTS} starts for each row. The peer is the same code compiled by \`tsc\`,
 without bundling or a compile cache. The "cold" row has ${COLD_STARTS} starts, each after the page cache is dropped.`
 
-export async function measureStartupTime(stage: BenchEnvironment): Promise<BenchReportSection> {
-  const unbundled = compileUnbundled(stage)
+export async function measureStartupTime(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  const unbundled = compileUnbundled(testbed)
   const rows: BenchReportRow[] = []
   for (const packages of SIZES) {
-    const dataDir = join(stage.directory, `data-${packages}`)
+    const dataDir = join(testbed.directory, `data-${packages}`)
     if (packages > 0) await fillDataDirectory(dataDir, packages)
-    const start = (main?: string) => startOnce(stage, dataDir, main)
+    const start = (main?: string) => startOnce(testbed, dataDir, main)
     const what = `${packages.toLocaleString('en')} packages`
     const times = await BenchmarkRounds.run(STARTS, { mirror: () => start(), unbundled: () => start(unbundled) })
     if (packages === 0) {
@@ -53,8 +53,8 @@ async function measureColdStart(what: string, start: () => Promise<number>): Pro
   return rowWithUpperLimit(`${what}, cold`, 1_000, 'ms', spread)
 }
 
-async function startOnce(stage: BenchEnvironment, dataDir: string, main?: string): Promise<number> {
-  await using mirror = await stage.startMirror({
+async function startOnce(testbed: BenchEnvironment, dataDir: string, main?: string): Promise<number> {
+  await using mirror = await testbed.startMirror({
     tls: true,
     dataDir,
     ...(main === undefined ? {} : { main, env: { NODE_DISABLE_COMPILE_CACHE: '1' } }),

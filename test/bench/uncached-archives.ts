@@ -31,24 +31,24 @@ const METHOD = `Time until the client has the last byte of an uncached archive o
 - The ${CONCURRENT_CLIENTS} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
 
 /** How long a client waits for an uncached archive. */
-export async function measureUncachedDownloads(stage: BenchEnvironment): Promise<BenchReportSection> {
-  await publishBenchArchive(stage)
-  await stage.publishOnce({ ...WARM_UP, platforms: ['linux_amd64'], archiveBytes: BENCH_ARCHIVE_BYTES })
-  await using peer = await stage.startPeer()
-  await stage.archiveFetches()
+export async function measureUncachedDownloads(testbed: BenchEnvironment): Promise<BenchReportSection> {
+  await publishBenchArchive(testbed)
+  await testbed.publishOnce({ ...WARM_UP, platforms: ['linux_amd64'], archiveBytes: BENCH_ARCHIVE_BYTES })
+  await using peer = await testbed.startPeer()
+  await testbed.archiveFetches()
   const rows = [
-    ...(await measureFast(stage, peer)),
-    ...(await measureSlow(stage)),
-    ...(await measureMetadataLatency(stage)),
-    ...(await measureConcurrentClients(stage, peer)),
+    ...(await measureFast(testbed, peer)),
+    ...(await measureSlow(testbed)),
+    ...(await measureMetadataLatency(testbed)),
+    ...(await measureConcurrentClients(testbed, peer)),
   ]
   return { title: 'Uncached archives', method: METHOD, rows }
 }
 
-async function measureFast(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
-  const seconds = await BenchmarkRounds.run(stage.rounds, {
-    verified: () => fetchByMirror(stage, {}),
-    nginx: () => fetchByNginx(stage, `https://localhost:${peer.ports.cachedOrigin}/`),
+async function measureFast(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  const seconds = await BenchmarkRounds.run(testbed.rounds, {
+    verified: () => fetchByMirror(testbed, {}),
+    nginx: () => fetchByNginx(testbed, `https://localhost:${peer.ports.cachedOrigin}/`),
   })
   return [
     rowWithoutTarget(
@@ -58,11 +58,11 @@ async function measureFast(stage: BenchEnvironment, peer: NginxBaseline): Promis
   ]
 }
 
-async function measureSlow(stage: BenchEnvironment): Promise<BenchReportRow[]> {
-  const seconds = await BenchmarkRounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
-    mirror: () => fetchByMirror(stage, { slow: true, delivery: 'progressive' }),
-    verified: () => fetchByMirror(stage, { slow: true }),
-    direct: () => fetchDirectly(stage, stage.origin.slow),
+async function measureSlow(testbed: BenchEnvironment): Promise<BenchReportRow[]> {
+  const seconds = await BenchmarkRounds.run(Math.min(testbed.rounds, SLOW_ROUNDS), {
+    mirror: () => fetchByMirror(testbed, { slow: true, delivery: 'progressive' }),
+    verified: () => fetchByMirror(testbed, { slow: true }),
+    direct: () => fetchDirectly(testbed, testbed.origin.slow),
   })
   return [
     rowWithMaxRatio(
@@ -77,34 +77,36 @@ async function measureSlow(stage: BenchEnvironment): Promise<BenchReportRow[]> {
   ]
 }
 
-async function measureMetadataLatency(stage: BenchEnvironment): Promise<BenchReportRow[]> {
+async function measureMetadataLatency(testbed: BenchEnvironment): Promise<BenchReportRow[]> {
   const latency = async (slow: boolean): Promise<number> => {
-    await using mirror = await stage.startMirror({ tls: true, delivery: 'progressive', slow })
-    await warmUp(stage, mirror)
-    await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
+    await using mirror = await testbed.startMirror({ tls: true, delivery: 'progressive', slow })
+    await warmUp(testbed, mirror)
+    await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), testbed)
     const document = mirror.at(`${WARM_UP.provider}/${WARM_UP.version}.json`)
-    return await measureP99LatencyDuring(stage, document, () => downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), stage))
+    return await measureP99LatencyDuring(testbed, document, () =>
+      downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), testbed),
+    )
   }
-  const ms = await BenchmarkRounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
+  const ms = await BenchmarkRounds.run(Math.min(testbed.rounds, SLOW_ROUNDS), {
     fast: () => latency(false),
     slow: () => latency(true),
   })
-  await stage.archiveFetches()
+  await testbed.archiveFetches()
   return [
     rowWithUpperLimit('metadata latency, p99, fast origin', 10, 'ms', ms.spread('fast')),
     rowWithUpperLimit('metadata latency, p99, origin at 50 MB/s', 10, 'ms', ms.spread('slow')),
   ]
 }
 
-async function measureConcurrentClients(stage: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+async function measureConcurrentClients(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   const memory: number[] = []
   const alone: number[] = []
-  const crowd = await BenchmarkRounds.run(Math.min(stage.rounds, CONCURRENT_ROUNDS), {
+  const crowd = await BenchmarkRounds.run(Math.min(testbed.rounds, CONCURRENT_ROUNDS), {
     mirror: async () => {
-      alone.push(await fetchByMirror(stage, { tls: false }))
-      return fetchByMirror(stage, { tls: false, clients: CONCURRENT_CLIENTS, onPeak: (MB) => memory.push(MB) })
+      alone.push(await fetchByMirror(testbed, { tls: false }))
+      return fetchByMirror(testbed, { tls: false, clients: CONCURRENT_CLIENTS, onPeak: (MB) => memory.push(MB) })
     },
-    nginx: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedOriginPlain}/`, CONCURRENT_CLIENTS),
+    nginx: () => fetchByNginx(testbed, `http://localhost:${peer.ports.cachedOriginPlain}/`, CONCURRENT_CLIENTS),
   })
   return [
     rowWithMaxRatio(`${CONCURRENT_CLIENTS} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
@@ -127,7 +129,7 @@ function ratioOf({ median }: { median: number }, alone: readonly number[]): Retu
 }
 
 async function fetchByMirror(
-  stage: BenchEnvironment,
+  testbed: BenchEnvironment,
   options: {
     slow?: boolean
     delivery?: 'progressive'
@@ -137,41 +139,41 @@ async function fetchByMirror(
   },
 ): Promise<number> {
   const { slow = false, tls = true, clients = 1, delivery, onPeak } = options
-  await using mirror = await stage.startMirror({
+  await using mirror = await testbed.startMirror({
     tls,
     slow,
     ...(delivery === undefined ? {} : { delivery }),
   })
-  if (!slow) await warmUp(stage, mirror)
-  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), stage)
-  const { seconds } = await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...stage, clients })
+  if (!slow) await warmUp(testbed, mirror)
+  await downloadWithCurl(mirror.at('bench/archive/1.0.0.json'), testbed)
+  const { seconds } = await downloadWithCurl(mirror.at(BENCH_ARCHIVE_PATH), { ...testbed, clients })
   onPeak?.(mirror.service.peakMB())
-  const fetches = await stage.archiveFetches()
+  const fetches = await testbed.archiveFetches()
   if (fetches !== 1) throw new Error(`the origin was asked for the archive ${fetches} times`)
   return seconds
 }
 
 /** Brings the mirror to a steady state: its code is compiled, and nothing is being hashed. */
-async function warmUp(stage: BenchEnvironment, mirror: BenchMirror): Promise<void> {
+async function warmUp(testbed: BenchEnvironment, mirror: BenchMirror): Promise<void> {
   const { provider, version } = WARM_UP
-  await downloadWithCurl(mirror.at(`${provider}/${version}.json`), stage)
-  await downloadWithCurl(mirror.at(`${provider}/${version}/linux_amd64/archive.zip`), stage)
-  await waitForH1Hash(mirror.at(`${provider}/${version}.json`), stage.caFile)
-  await stage.archiveFetches()
+  await downloadWithCurl(mirror.at(`${provider}/${version}.json`), testbed)
+  await downloadWithCurl(mirror.at(`${provider}/${version}/linux_amd64/archive.zip`), testbed)
+  await waitForH1Hash(mirror.at(`${provider}/${version}.json`), testbed.caFile)
+  await testbed.archiveFetches()
 }
 
 let misses = 0
 
-async function fetchByNginx(stage: BenchEnvironment, base: string, clients = 1): Promise<number> {
+async function fetchByNginx(testbed: BenchEnvironment, base: string, clients = 1): Promise<number> {
   misses += 1
-  const { seconds } = await downloadWithCurl(`${base}${FILE}?miss=${misses}`, { ...stage, clients })
-  await stage.archiveFetches()
+  const { seconds } = await downloadWithCurl(`${base}${FILE}?miss=${misses}`, { ...testbed, clients })
+  await testbed.archiveFetches()
   return seconds
 }
 
-async function fetchDirectly(stage: BenchEnvironment, port: number): Promise<number> {
+async function fetchDirectly(testbed: BenchEnvironment, port: number): Promise<number> {
   const resolve = `${BENCH_REGISTRY_HOST}:${port}:127.0.0.1`
-  const { seconds } = await downloadWithCurl(`https://${BENCH_REGISTRY_HOST}:${port}/${FILE}`, { ...stage, resolve })
-  await stage.archiveFetches()
+  const { seconds } = await downloadWithCurl(`https://${BENCH_REGISTRY_HOST}:${port}/${FILE}`, { ...testbed, resolve })
+  await testbed.archiveFetches()
   return seconds
 }

@@ -35,24 +35,24 @@ const WIDGET = `${REGISTRY_HOST}/acme/widget 1.0.0 ${CURRENT_PLATFORM}`
 const node = (script: string): string[] => [process.execPath, '--eval', script]
 
 describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
-  let stage: GitTestbed
+  let testbed: GitTestbed
   let mirror: TestMirror
   const init = [first ? getClientCommandName(first) : '', 'init']
 
   beforeAll(async () => {
-    stage = await GitTestbed.open()
-    for (const name of ['registered', 'plain', 'keyed']) await stage.publish(name)
-    stage.origin.publishModule({
+    testbed = await GitTestbed.open()
+    for (const name of ['registered', 'plain', 'keyed']) await testbed.publish(name)
+    testbed.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
       location: `${getGitItemName('registered')}.git?ref=v1.0.0`,
     })
     for (const name of ['widget', 'forged']) {
       const listedKeys = name === 'forged' ? { listedKeys: [] } : {}
-      await stage.origin.publish({ provider: `acme/${name}`, version: '1.0.0', ...listedKeys })
+      await testbed.origin.publish({ provider: `acme/${name}`, version: '1.0.0', ...listedKeys })
     }
     const port = await freePort()
-    mirror = await stage.start({
+    mirror = await testbed.start({
       listen: { port },
       admin: { listen: { port: 0 } },
       publicUrl: `https://localhost:${port}/`,
@@ -73,7 +73,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   })
   afterAll(async () => {
     await mirror?.[Symbol.asyncDispose]()
-    await stage?.[Symbol.asyncDispose]()
+    await testbed?.[Symbol.asyncDispose]()
   })
 
   async function signedIn(client = first): Promise<TestLaptop> {
@@ -109,7 +109,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
 
   test('installs providers and modules from the built-in mirror, and again when the origin is down', async () => {
     await using laptop = await TestLaptop.create(first)
-    await laptop.configureBuiltIn(stage.origin)
+    await laptop.configureBuiltIn(testbed.origin)
     const run = async () => {
       const cwd = await laptop.project(EVERYTHING)
       const { code, summary } = await laptop.exec(init, { cwd })
@@ -123,7 +123,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       ),
     })
     // The changed configuration starts another background process.
-    await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
+    await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: testbed.origin.caPem })
     expect(await run()).toEqual({
       code: 0,
       summary: expect.stringMatching(
@@ -250,7 +250,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       (await mirror.request('/v1/client', { headers: { authorization: `Bearer ${token}` } })).json()
     expect(await profile(TOKEN)).toEqual({
       caller: expect.any(String),
-      origins: stage.origin.hosts,
+      origins: testbed.origin.hosts,
       git: { [REGISTRY_HOST]: { include: ['git/acme/*'], aliases: [] } },
     })
     expect(await profile(PAYMENTS_TOKEN)).toEqual({
@@ -325,7 +325,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       code: 1,
       summary: expect.stringMatching(/^cannot get an OIDC token from GitHub Actions: .* HTTP 403$/),
     })
-    await using open = await startMirror({ origin: stage.origin })
+    await using open = await startMirror({ origin: testbed.origin })
     await laptop.useMirror(open)
     expect(await laptop.exec(['true'], { env, flags: ['--quiet'] })).toMatchObject({
       code: 0,
@@ -387,7 +387,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       await laptop.exec(command, { cwd, flags: ['--record', 'used.txt'] })
       expect((await readFile(join(cwd, 'used.txt'), 'utf8')).match(/^[^#\n].*/gm)).toEqual(used)
     }
-    await using other = await stage.start()
+    await using other = await testbed.start()
     const file = join(cwd, 'export.tar')
     expect(
       (await runAdminCommand(other, 'warm', '--no-follow-modules', '--from-file', join(cwd, 'used.txt'))).code,
@@ -395,7 +395,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await runAdminCommand(other, 'export', file)).code).toBe(0)
 
     await using offline = await TestLaptop.create(first)
-    await offline.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
+    await offline.configureBuiltIn({ address: '127.0.0.1:1', caPem: testbed.origin.caPem })
     expect(await offline.terramirror(['import', '--local', file])).toMatchObject({ code: 0 })
     const there = await offline.project(EVERYTHING)
     expect(await offline.exec(init, { cwd: there })).toMatchObject({

@@ -45,7 +45,7 @@ function ownOutput({ stderr }: LaptopRunResult): string {
 
 describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed init', () => {
   const opened = new AsyncDisposableStack()
-  let stage: GitTestbed
+  let testbed: GitTestbed
   let key: TestJwtSigningKey
   let online: InProcessTestMirror
   let sealed: InProcessTestMirror
@@ -55,19 +55,19 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   const start = async (config: object) => {
     const auth = {
       identities: [
-        createIdentityConfig(stage.origin, {
+        createIdentityConfig(testbed.origin, {
           policy: undefined,
-          keys: `${stage.directory.path}/keys.json`,
+          keys: `${testbed.directory.path}/keys.json`,
           address: undefined,
           caFile: undefined,
         }),
       ],
     }
-    return opened.use(await startMirror(stage.options({ admin: { listen: { port: 0 } }, auth, ...config })))
+    return opened.use(await startMirror(testbed.options({ admin: { listen: { port: 0 } }, auth, ...config })))
   }
 
   async function transfer(to: TestMirror, ...warm: string[]): Promise<void> {
-    const file = `${stage.newPath()}.tar`
+    const file = `${testbed.newPath()}.tar`
     expect(await runAdminCommand(online, 'warm', ...warm)).toMatchObject({ code: 0 })
     expect(
       await runAdminCommand(online, 'export', file, ...(warm.includes('--pin') ? ['--pins', 'wanted'] : [])),
@@ -87,10 +87,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   }
 
   beforeAll(async () => {
-    stage = opened.use(await GitTestbed.open())
+    testbed = opened.use(await GitTestbed.open())
     key = new TestJwtSigningKey()
-    await writeFile(join(stage.directory.path, 'keys.json'), JSON.stringify(key.keySet))
-    const { origin } = stage
+    await writeFile(join(testbed.directory.path, 'keys.json'), JSON.stringify(key.keySet))
+    const { origin } = testbed
     const signedAt = new Date(Date.now() - 30 * 86_400_000)
     const platforms = [CURRENT_PLATFORM, OTHER_PLATFORM]
     for (const version of ['1.0.0', '1.1.0', '1.2.0', '1.3.0'])
@@ -105,7 +105,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     publishModuleFiles(origin, 'acme/net/aws', '1.0.0', providers({ widget: '>= 1.2.0' }))
     for (const version of ['1.1.0', '2.0.0'])
       publishModuleFiles(origin, 'acme/net/aws', version, { 'main.tf': '# net' })
-    repository = await stage.publish('plain')
+    repository = await testbed.publish('plain')
     online = await start({
       upstream: { retries: 0 },
       policy: {
@@ -323,7 +323,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
 
   test('the built-in mirror explains a version that does not exist', async () => {
     await using laptop = await TestLaptop.create(first)
-    await laptop.configureBuiltIn(stage.origin)
+    await laptop.configureBuiltIn(testbed.origin)
     expect(ownOutput(await run(laptop, providers({ widget: '9.0.0' })))).toContain(
       'widget 9.0.0 is not listed by its registry; this mirror offers 1.2.0, 1.3.0, and 2 more.',
     )
@@ -408,18 +408,21 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     '$name: one transfer of the wanted list supplies all nested modules and their providers',
     async (client) => {
       const [old, absent, outer] = [getGitItemName('trip-old'), getGitItemName('trip-absent'), 'acme/trip/aws']
-      const growing = await stage.publish('trip-old', {
+      const growing = await testbed.publish('trip-old', {
         'a/main.tf': formatModuleCalls({
           inner: { source: `${SHARED_REGISTRY_HOST}/${outer}//extra`, version: '~> 2.0' },
         }),
       })
-      await stage.publish('trip-absent', { 'a/main.tf': formatRequiredProviders({ gadget: '1.0.0' }), 'b/main.tf': '' })
-      publishModuleFiles(stage.origin, outer, '0.1.0', {
+      await testbed.publish('trip-absent', {
+        'a/main.tf': formatRequiredProviders({ gadget: '1.0.0' }),
+        'b/main.tf': '',
+      })
+      publishModuleFiles(testbed.origin, outer, '0.1.0', {
         README: '',
         'src/main.tf': formatModuleCalls({ inner: { source: `${absent}.git//a?ref=v1.0.0` } }),
       })
-      stage.origin.publishModule({ module: outer, version: '1.0.0', location: '/files/acme-trip-aws-0.1.0.zip//src' })
-      publishModuleFiles(stage.origin, outer, '2.0.0', {
+      testbed.origin.publishModule({ module: outer, version: '1.0.0', location: '/files/acme-trip-aws-0.1.0.zip//src' })
+      publishModuleFiles(testbed.origin, outer, '2.0.0', {
         'main.tf': '',
         'extra/main.tf': formatRequiredProviders({ young: '1.0.0' }),
       })
@@ -450,8 +453,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   test.runIf(terragrunt)(
     "one transfer of the wanted list supplies Terragrunt units' sources and locked providers",
     async () => {
-      await stage.publish('units', { 'db/main.tf': formatRequiredProviders({ widget: '~> 1.0' }) })
-      publishModuleFiles(stage.origin, 'acme/unit/aws', '1.0.0', {
+      await testbed.publish('units', { 'db/main.tf': formatRequiredProviders({ widget: '~> 1.0' }) })
+      publishModuleFiles(testbed.origin, 'acme/unit/aws', '1.0.0', {
         'main.tf': '',
         'db/main.tf': formatRequiredProviders({ gadget: '1.0.0' }),
       })

@@ -194,7 +194,7 @@ export class AutomaticCertificate implements AsyncDisposable {
       index === 0
         ? { certificate: await directory.read(SERVER_CERTIFICATE_FILE), key: await directory.read(SERVER_KEY_FILE) }
         : { certificate: this.#served[index]?.options.cert, key: this.#served[index]?.options.key }
-    const reason = await findCertificateRenewalReason(existing, { authority: ca, names, now })
+    const reason = await findCertificateRenewalReason(existing, { ca, names, now })
     const pair =
       reason === undefined
         ? (existing as CertificateKeyPair)

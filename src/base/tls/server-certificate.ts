@@ -30,15 +30,15 @@ export interface CertificateKeyPair {
  * certificate with that subject and key, which may be an earlier edition.
  */
 export async function issueServerCertificate(
-  authority: CertificateAuthority,
+  ca: CertificateAuthority,
   names: readonly string[],
   now: Date,
   { namesEdition = false } = {},
 ): Promise<CertificateKeyPair> {
   const library = await loadX509Library()
   const keys = await generateEcdsaKeyPair()
-  const signingKey = await importEcdsaSigningKey(authority.signingKey)
-  const issuer = new library.X509Certificate(authority.certificate.raw)
+  const signingKey = await importEcdsaSigningKey(ca.signingKey)
+  const issuer = new library.X509Certificate(ca.certificate.raw)
   const end = Math.min(now.getTime() + LIFETIME_MS, issuer.notAfter.getTime())
   const keyIdentifier = await library.AuthorityKeyIdentifierExtension.create(issuer, false)
   const certificate = await library.X509CertificateGenerator.create({
@@ -55,7 +55,7 @@ export async function issueServerCertificate(
       new library.SubjectAlternativeNameExtension(
         names.map((value) => ({ type: isIP(value) === 0 ? ('dns' as const) : ('ip' as const), value })),
       ),
-      namesEdition ? await identifyEdition(keyIdentifier, authority) : keyIdentifier,
+      namesEdition ? await identifyEdition(keyIdentifier, ca) : keyIdentifier,
       await library.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   })
@@ -88,7 +88,7 @@ export async function createSelfSignedCertificate(address: string, now: Date): P
 }
 
 export interface CertificateRequirements {
-  readonly authority: CertificateAuthority
+  readonly ca: CertificateAuthority
   readonly names: readonly string[]
   readonly now: Date
 }
@@ -109,9 +109,9 @@ export async function findCertificateRenewalReason(
 async function findUnmetRequirement(
   certificate: X509Certificate,
   key: string,
-  { authority, names, now }: CertificateRequirements,
+  { ca, names, now }: CertificateRequirements,
 ): Promise<string | undefined> {
-  const { certificate: issuer } = authority
+  const { certificate: issuer } = ca
   if (!certificate.checkPrivateKey(createPrivateKey(key))) return 'its key does not belong to it'
   if (!certificate.checkIssued(issuer) || !certificate.verify(issuer.publicKey)) return 'the CA is new'
   if (Date.parse(certificate.validFrom) > now.getTime()) return 'the old one is not valid yet'

@@ -63,12 +63,12 @@ export async function readTerragruntUnits(
     const reading = startRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
     await scanRootRequirements({ tree, path }, reading).catch(() => undefined)
     units.push({
-      clients: [...reading.needs.clients],
-      usesDefaultRegistry: callsDefaultRegistry(reading.needs),
-      hosts: reading.needs.problems.flatMap(({ directHost }) => directHost ?? []),
+      clients: [...reading.requirements.clients],
+      usesDefaultRegistry: callsDefaultRegistry(reading.requirements),
+      hosts: reading.requirements.problems.flatMap(({ directHost }) => directHost ?? []),
       readsDefaultRegistry,
       directory: join(directory, path),
-      calls: listCalls(reading.needs, directory),
+      calls: listCalls(reading.requirements, directory),
       hasModuleFiles: entries.some(({ name }) => getTerraformFileKind(name) === 'module'),
     })
   }

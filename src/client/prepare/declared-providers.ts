@@ -22,7 +22,7 @@ export interface DeclaredProviders {
 export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
   const reading = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
   await scanRootModule({ tree: openSourceTree(directory), path: '' }, reading)
-  const { providers, calls, problems } = reading.needs
+  const { providers, calls, problems } = reading.requirements
   return {
     addresses: providers.map(({ source }) => source),
     mayBeMore: calls.length > 0 || problems.some(({ kind }) => kind === 'unknown'),

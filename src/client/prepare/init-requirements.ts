@@ -67,7 +67,7 @@ export async function readInitRequirements(
   const copied = init.fromModule && toModuleRequirement({ source: init.fromModule, version: undefined }, registry)
   const modules: InitRequirement[] = copied ? [copied] : []
   // Following a call appends the calls of its module.
-  for (const call of reading.needs.calls) {
+  for (const call of reading.requirements.calls) {
     const module = toModuleRequirement(call, registry)
     const recorded = installed.find((each) => isInstalledFor(call, each, registry))?.Dir
     const found =
@@ -82,14 +82,14 @@ export async function readInitRequirements(
   }
   // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
   const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
-  const providers = (init.installsProviders ? listProviders(reading.needs) : []).filter(
+  const providers = (init.installsProviders ? listProviders(reading.requirements) : []).filter(
     (requirement) => requirement.hashes?.length || !present.some((each) => fulfills(each, requirement)),
   )
   const locate = (requirement: InitRequirement): InitRequirement => ({
     ...requirement,
     places: requirement.places?.map((place) => join(directory, place)) ?? [],
   })
-  const required = reading.needs.providers.map(({ source }) => formatProviderAddress(source))
+  const required = reading.requirements.providers.map(({ source }) => formatProviderAddress(source))
   // A client ignores what the other client has locked.
   const own = providers.filter(
     ({ address }) =>

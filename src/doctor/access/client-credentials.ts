@@ -38,7 +38,7 @@ export function findRoutesToMirror(file: LoadedCliConfigFile): ClientRouteToMirr
   }
   const networkMirrors = settings.installations[0]?.methods.filter(({ kind }) => kind === 'network_mirror') ?? []
   return [
-    ...networkMirrors.flatMap(({ place: url }) => route(url.text, url.line)),
+    ...networkMirrors.flatMap(({ location: url }) => route(url.text, url.line)),
     ...settings.hosts.flatMap(({ label, line, services }) =>
       [...services.values()].flatMap(({ text }) => route(text, line, normalize(label))),
     ),

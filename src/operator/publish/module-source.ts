@@ -68,7 +68,12 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
   const temporary = await mkdtemp(join(tmpdir(), 'terramirror-publish-'))
   const spoolPath = join(temporary, 'spool')
   try {
-    const unpacked = await unpackModuleArchive({ path, spoolPath, stated: undefined, limits: LOCAL_UNPACK_LIMITS })
+    const unpacked = await unpackModuleArchive({
+      path,
+      spoolPath,
+      declaredFormat: undefined,
+      limits: LOCAL_UNPACK_LIMITS,
+    })
     const spool = resources.use(await open(spoolPath))
     async function* read(start: number, end: number): AsyncGenerator<Uint8Array> {
       for (let position = start; position < end; position += 65_536) {

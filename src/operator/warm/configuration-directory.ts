@@ -29,7 +29,7 @@ interface Candidate {
 }
 
 type ReadCandidate = Candidate & {
-  readonly needs: InitRequirements
+  readonly requirements: InitRequirements
   /** The variables that its sources depend on. */
   readonly variables: readonly string[]
 }
@@ -119,16 +119,16 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
   for (const candidate of candidates) {
     const { path, kinds } = candidate
     const before = recorded.texts.size
-    const needs = new InitRequirements()
+    const requirements = new InitRequirements()
     for (const client of ['terraform', 'tofu'] as const) {
       await scanRootRequirements(
         { tree, path },
-        { ...startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), needs },
+        { ...startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), requirements },
       )
     }
     if (kinds.has('terragruntStack')) readSharedFiles(path, recorded, local)
     // Terragrunt runs init in a copy of the module that a unit calls, so its variable files count too.
-    const called = kinds.has('terragruntUnit') || kinds.has('terragruntStack') ? needs.called : []
+    const called = kinds.has('terragruntUnit') || kinds.has('terragruntStack') ? requirements.called : []
     for (const directory of [path, ...called]) {
       const variables = AutoLoadedTfvars.of({ tree, path: directory }, recorded.listed.get(directory) ?? []).redacted()
       if (variables !== undefined) recorded.record(joinSourcePath(directory, 'terraform.tfvars'), variables)
@@ -143,7 +143,7 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
       break
     }
     const { requested } = AutoLoadedTfvars.of({ tree, path }, recorded.listed.get(path) ?? [])
-    read.push({ ...candidate, needs, variables: requested })
+    read.push({ ...candidate, requirements, variables: requested })
   }
   return read
 }
@@ -181,11 +181,11 @@ function readSharedFiles(stack: string, recorded: RecordingFileReader, local: Lo
 /** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */
 function chooseRoots(candidates: readonly ReadCandidate[]): ReadCandidate[] {
   const calledBy = (callers: readonly ReadCandidate[]) =>
-    new Set(callers.flatMap(({ path, needs }) => [...needs.called].filter((called) => called !== path)))
+    new Set(callers.flatMap(({ path, requirements }) => [...requirements.called].filter((called) => called !== path)))
   const called = calledBy(candidates)
   const roots = candidates.filter(
-    ({ path, kinds, needs }) =>
-      !called.has(path) || kinds.has('lock') || needs.roots.has(path) || (path === '' && kinds.has('module')),
+    ({ path, kinds, requirements }) =>
+      !called.has(path) || kinds.has('lock') || requirements.roots.has(path) || (path === '' && kinds.has('module')),
   )
   // A directory that no root reaches is a root itself, such as directories that only call each other.
   const reached = calledBy(roots)
@@ -203,11 +203,11 @@ function listOptional(
 ): string[] {
   if (!all.some(({ isPlain }) => isPlain)) return []
   const isTopPlain = all.some(({ path, isPlain }) => path === '' && isPlain)
-  const called = new Set(roots.flatMap(({ needs }) => [...needs.called]))
+  const called = new Set(roots.flatMap(({ requirements }) => [...requirements.called]))
   const plain = new Set(all.filter(({ isPlain }) => isPlain).map(({ path }) => path))
-  const decides = ({ path, kinds, isPlain, needs }: ReadCandidate) => {
+  const decides = ({ path, kinds, isPlain, requirements }: ReadCandidate) => {
     if (isTopPlain) return path === ''
-    return isPlain ? !called.has(path) || kinds.has('lock') : [...needs.called].some((each) => plain.has(each))
+    return isPlain ? !called.has(path) || kinds.has('lock') : [...requirements.called].some((each) => plain.has(each))
   }
   const files = [...recorded.texts.keys()].filter(
     (path) =>
@@ -221,7 +221,7 @@ function listOptional(
 function listRequired(all: readonly ReadCandidate[]): Set<string> {
   const plain = all.filter(({ isPlain }) => isPlain)
   const deciding = plain[0]?.path === '' ? plain.slice(0, 1) : plain
-  return new Set(deciding.flatMap(({ path, needs }) => [path, ...needs.called]))
+  return new Set(deciding.flatMap(({ path, requirements }) => [path, ...requirements.called]))
 }
 
 function isTerragrunt(path: string): boolean {

@@ -24,7 +24,7 @@ export class ArchiveReplicator implements FleetArchiveSync {
 
   async prepare(id: PackageId, signal: AbortSignal): Promise<void> {
     const { store, sources } = this.#parts
-    await store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
+    await store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     if (sources.isSealed(id.address.hostname) && !this.#sync.storedPlatforms(id).includes(formatPlatform(id.platform)))
       throw notCachedError(formatPackageName(id))
   }
@@ -32,37 +32,37 @@ export class ArchiveReplicator implements FleetArchiveSync {
   async replicate(
     ...[id, digest, { progress, signal }]: Parameters<FleetArchiveSync['replicate']>
   ): Promise<ArchiveReplication> {
-    const { waits, blobs, leases } = this.#parts.store
+    const { retryPolicy, blobs, leases } = this.#parts.store
     const isDone = () => blobs.download(digest, signal)
     const countBytes = () => progress.arrived.bytes + (this.#uploaded.get(digest) ?? 0)
     const resources = new DisposableStack()
     resources.use(
-      await waits.retryUntilOutageTimeout(
+      await retryPolicy.retryUntilOutageTimeout(
         () => leases.acquire(digest, { isDone, progress: countBytes, signal }),
         signal,
       ),
     )
     return {
       uploadEarly: (incoming, size) => resources.use(blobs.uploadEarly(digest, incoming, size)),
-      freeze: () => waits.retryUntilOutageTimeout(() => this.#sync.freeze(id, digest, progress.requestedAt)),
+      freeze: () => retryPolicy.retryUntilOutageTimeout(() => this.#sync.freeze(id, digest, progress.requestedAt)),
       publishInBackground: () => {
         const kept = resources.move()
         const uploading = this.publish(id).finally(() => kept.dispose())
-        waits.runInBackground(`upload ${formatPackageName(id)} to the bucket`, uploading)
+        retryPolicy.runInBackground(`upload ${formatPackageName(id)} to the bucket`, uploading)
       },
       [Symbol.dispose]: () => resources.dispose(),
     }
   }
 
   publish(id: PackageId): Promise<void> {
-    return this.#parts.store.waits.retryUntilOutageTimeout(() =>
+    return this.#parts.store.retryPolicy.retryUntilOutageTimeout(() =>
       this.#uploads.run(formatPackageName(id), () => this.#upload(id)),
     )
   }
 
   /** Runs `publish` in the background, with limited concurrency. */
   resume(id: PackageId): void {
-    this.#parts.store.waits.runInBackground(
+    this.#parts.store.retryPolicy.runInBackground(
       `upload ${formatPackageName(id)} to the bucket`,
       this.#resumed.run(() => this.publish(id)),
     )

@@ -47,7 +47,7 @@ export class BucketCleanup {
   async deleteBlobs(released: Iterable<string> = []) {
     const { store, indexCache, shutdown: signal, log } = this.#parts
     const orphanedBefore = store.bucket.now() - MIN_ORPHAN_BLOB_AGE_MS
-    const blobs = await store.waits.retryUntilOutageTimeout(() => Array.fromAsync(store.blobs.list()))
+    const blobs = await store.retryPolicy.retryUntilOutageTimeout(() => Array.fromAsync(store.blobs.list()))
     let { index } = await indexCache.current()
     if (!index.isComplete)
       log.warn(
@@ -76,7 +76,7 @@ export class BucketCleanup {
       const needed = findKept(candidates)
       // Older replicas ignore announced deletions. Instead, they upload an old blob again before writing its record.
       await forEachConcurrently(candidates.filter(isOld), { concurrency: CONCURRENCY, signal }, async (object) => {
-        const stored = await store.waits.retryUntilOutageTimeout(() => store.bucket.stat(object.name))
+        const stored = await store.retryPolicy.retryUntilOutageTimeout(() => store.bucket.stat(object.name))
         if (stored !== undefined && !isOld(stored)) needed.add(object)
       })
       return needed
@@ -157,7 +157,7 @@ export class BucketCleanup {
     for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
       const evictAll = () =>
         forEachConcurrently(items, { concurrency: CONCURRENCY, signal }, async (item) => {
-          await store.waits.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalidRecord)
+          await store.retryPolicy.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalidRecord)
           log.info({ item }, 'evicted an item from the bucket')
         })
       const versions = [...new Set(items.map((name) => name.split(' ', 2).join(' ')))]

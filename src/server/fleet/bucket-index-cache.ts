@@ -50,11 +50,11 @@ export class BucketIndexCache {
    */
   current(): Promise<TimestampedBucketIndex> {
     return this.#serial.run('update', async () => {
-      const { bucket, waits } = this.#store
+      const { bucket, retryPolicy } = this.#store
       this.#index ??= new BucketIndex(this.#store, this.#kinds)
       const [index, indexedAt] = [this.#index, bucket.now()]
       this.#triedAt = performance.now()
-      await waits.retryUntilOutageTimeout(async () => {
+      await retryPolicy.retryUntilOutageTimeout(async () => {
         await index.update(this.#shutdown)
         await this.#usage.load()
       })
@@ -69,7 +69,7 @@ export class BucketIndexCache {
    * @throws MirrorError `BUCKET_*`
    */
   async recent(): Promise<TimestampedBucketIndex> {
-    const { timing, waits } = this.#store
+    const { timing, retryPolicy } = this.#store
     const view = this.#view
     const update = () => this.#background.run('update', () => this.current()).done
     this.#keepUntil = performance.now() + KEEP_MS
@@ -77,7 +77,7 @@ export class BucketIndexCache {
     const { listingMs } = view.index
     if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, PAUSE_FACTOR * listingMs)) return view
     const updating = update()
-    waits.runInBackground('update the index of the bucket', updating)
+    retryPolicy.runInBackground('update the index of the bucket', updating)
     if (listingMs < FAST_LISTING_MS) await settledWithin(updating, 2 * FAST_LISTING_MS)
     return this.#view ?? view
   }

@@ -97,7 +97,7 @@ export class BucketIndex {
     })
     if (this.#unsaved >= Math.max(MIN_UNSAVED, this.#entries.size / 20)) {
       this.#unsaved = 0
-      this.#store.waits.runInBackground('save the index of the bucket', this.#save())
+      this.#store.retryPolicy.runInBackground('save the index of the bucket', this.#save())
     }
   }
 

@@ -80,7 +80,7 @@ export class FleetJobReader {
     let job: ReadonlyJob = (await this.get(id)).job
     yield { event: 'job', data: job }
     while (!isFinalJobState(job.state) && (await sleep(WATCH_EVERY_MS, true, { signal }).catch(() => false))) {
-      const shared = await this.#store.waits.retryUntilOutageTimeout(() => this.get(id), signal)
+      const shared = await this.#store.retryPolicy.retryUntilOutageTimeout(() => this.get(id), signal)
       const entries = await readJournalChunks(
         this.#store,
         id,

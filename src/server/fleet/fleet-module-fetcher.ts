@@ -37,10 +37,10 @@ export class FleetModuleFetcher implements FleetModuleSync {
     const pullIfShared = async (shared: ModuleRecord | null | undefined): Promise<ModuleRecord | undefined> => {
       if (!shared) return undefined
       onLocated?.(shared.state.subfolder)
-      return await store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
+      return await store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     }
     this.#compared.set(formatModuleName(id), true)
-    const bucketRead = await store.waits.tryOnce(read)
+    const bucketRead = await store.retryPolicy.tryOnce(read)
     const pulled = await pullIfShared(bucketRead?.value?.record)
     if (pulled !== undefined) return pulled
     try {
@@ -51,7 +51,7 @@ export class FleetModuleFetcher implements FleetModuleSync {
       return this.#fetchOnce(id, fetchFiles, { signal, requestedAt })
     } catch (error) {
       if (bucketRead !== undefined) throw error
-      const shared = await store.waits.withTimeout(LAST_CHANCE_MS, read).catch((failure: unknown) => {
+      const shared = await store.retryPolicy.withTimeout(LAST_CHANCE_MS, read).catch((failure: unknown) => {
         throw chooseOriginOrBucketError(error, failure)
       })
       return (await pullIfShared(shared?.record)) ?? Promise.reject(error)
@@ -60,27 +60,27 @@ export class FleetModuleFetcher implements FleetModuleSync {
 
   record(id: ModuleId, offer: ProposedModuleRecord): Promise<ModuleRecord> {
     const requestedAt = performance.now()
-    return this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.record(id, offer, requestedAt))
+    return this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.record(id, offer, requestedAt))
   }
 
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
-    return (await this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.read(id)))?.record ?? undefined
+    return (await this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.read(id)))?.record ?? undefined
   }
 
   async obtain(id: ModuleId, digest: Sha256): Promise<void> {
-    const pull = () => this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id, digest))
+    const pull = () => this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.pull(id, digest))
     await this.#flights.run(`${formatModuleName(id)} ${digest}`, pull).done
   }
 
   publish(id: ModuleId): Promise<void> {
-    return this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.exchange(id))
+    return this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.exchange(id))
   }
 
   used(id: ModuleId): void {
     const name = formatModuleName(id)
     if (this.#compared.has(name)) return
     this.#compared.set(name, true)
-    this.#parts.store.waits.runInBackground(
+    this.#parts.store.retryPolicy.runInBackground(
       `compare ${name} with the bucket`,
       this.#flights.run(name, () => this.#sync.exchange(id)).done,
     )
@@ -91,18 +91,18 @@ export class FleetModuleFetcher implements FleetModuleSync {
     fetchFiles: Awaited<ReturnType<ModuleOriginFetch['locate']>>,
     { signal, requestedAt }: Pick<ModuleOriginFetch, 'requestedAt'> & { signal: AbortSignal },
   ): Promise<ModuleRecord> {
-    const { bucket, waits, leases } = this.#parts.store
+    const { bucket, retryPolicy, leases } = this.#parts.store
     let pulled: ModuleRecord | undefined
     const isDone = async (): Promise<boolean> => {
       pulled = await this.#sync.pull(id)
       return pulled !== undefined
     }
-    using _lease = await waits.retryUntilOutageTimeout(
+    using _lease = await retryPolicy.retryUntilOutageTimeout(
       () => leases.acquire(hash('sha256', formatModuleName(id)), { isDone, signal }),
       signal,
     )
     if (pulled !== undefined) return pulled
-    const { record, purgedAt } = (await waits.retryUntilOutageTimeout(() => this.#sync.read(id))) ?? {}
+    const { record, purgedAt } = (await retryPolicy.retryUntilOutageTimeout(() => this.#sync.read(id))) ?? {}
     assertRequestedSincePurge(formatModuleName(id), { purgedAt, requestedAt: requestedAt() }, bucket)
     return await fetchFiles(record ?? undefined)
   }

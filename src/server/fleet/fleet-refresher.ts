@@ -50,7 +50,8 @@ export class FleetRefresher implements ChangeFeedFollower {
         return refreshed
       })
       for (const digest of await findBlobs()) replaced.delete(digest)
-      if (replaced.size > 0) store.waits.runInBackground('delete replaced archives', cleanup.deleteBlobs(replaced))
+      if (replaced.size > 0)
+        store.retryPolicy.runInBackground('delete replaced archives', cleanup.deleteBlobs(replaced))
       return result
     }
     const result = await (request.version === undefined || sources.isSealed(item.address.hostname)
@@ -63,7 +64,10 @@ export class FleetRefresher implements ChangeFeedFollower {
   /** In the background, so that a slow origin delays no other change. */
   async changed(address: string): Promise<void> {
     if (this.#parts.sources.isSealed(parseFullItemAddress(address).address.hostname)) return
-    this.#parts.store.waits.runInBackground(`refresh ${address}`, this.#local.refresh({ address }, { accept: false }))
+    this.#parts.store.retryPolicy.runInBackground(
+      `refresh ${address}`,
+      this.#local.refresh({ address }, { accept: false }),
+    )
   }
 
   /** Lists expire by themselves. */

@@ -51,7 +51,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
     } catch (error) {
       if (wasRead || !isMirrorError(error)) throw error
       // The bucket is the last chance now, so it gets the rest of the time.
-      const isShared = await store.waits
+      const isShared = await store.retryPolicy
         .withTimeout(context.deadline.remainingMs(), () => this.#pull(id))
         .catch((failure: unknown) => Promise.reject(chooseOriginOrBucketError(error, failure)))
       if (!isShared) throw error
@@ -59,7 +59,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
     }
     if (wasRead || (isFrozen && !needsBucket)) return addValidityDeadline(until, first)
     // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
-    const late = await store.waits
+    const late = await store.retryPolicy
       .retryWithin(() => this.#pull(id), context.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
     if (!isBucketFailure(late)) return addValidityDeadline(until, late ? await lookUp() : first)
@@ -73,7 +73,10 @@ export class FleetReleaseLookup implements FleetReleaseSync {
   }
 
   checked(id: ReleaseId): void {
-    this.#parts.store.waits.runInBackground(`compare ${formatReleaseName(id)} with the bucket`, this.#exchange(id))
+    this.#parts.store.retryPolicy.runInBackground(
+      `compare ${formatReleaseName(id)} with the bucket`,
+      this.#exchange(id),
+    )
   }
 
   hasArchive(id: ReleaseId, platform: string): boolean {
@@ -82,7 +85,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
 
   /** False if the bucket was not read. */
   async #tryPull(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
-    const pulling = this.#parts.store.waits.tryOnce(() => this.#pull(id))
+    const pulling = this.#parts.store.retryPolicy.tryOnce(() => this.#pull(id))
     return (await pulling.catch((error: unknown) => skipUnusable(error, cached))) !== undefined
   }
 

@@ -72,8 +72,8 @@ export class FleetRepositorySource implements RepositorySource {
     // In the background, because a running clone must not delay other changes.
     store.changes.follow(GIT_CHANGE_FEED_TOPIC, {
       changed: async (name) =>
-        store.waits.runInBackground(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
-      changedAll: async () => store.waits.runInBackground('follow changes of git repositories', syncAll()),
+        store.retryPolicy.runInBackground(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
+      changedAll: async () => store.retryPolicy.runInBackground('follow changes of git repositories', syncAll()),
     })
   }
 
@@ -96,11 +96,11 @@ export class FleetRepositorySource implements RepositorySource {
   }
 
   async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
-    const { waits } = this.#parts.store
+    const { retryPolicy } = this.#parts.store
     const list = (): Promise<string[]> => this.#shared.list(host)
-    if (isRequired) return await this.#listings.run(host, () => waits.retryUntilOutageTimeout(list)).done
+    if (isRequired) return await this.#listings.run(host, () => retryPolicy.retryUntilOutageTimeout(list)).done
     try {
-      return await waits.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, list)
+      return await retryPolicy.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, list)
     } catch (error) {
       if (isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
       throw error
@@ -119,11 +119,11 @@ export class FleetRepositorySource implements RepositorySource {
     const { store, sources } = this.#parts
     const update = { ...request, address, seen: await this.#readForRequest(address, request, signal), signal }
     // The next bundle must keep the commits that were just pinned at another replica.
-    if (request.by === 'operator') await store.waits.retryUntilOutageTimeout(() => this.syncPins(), signal)
+    if (request.by === 'operator') await store.retryPolicy.retryUntilOutageTimeout(() => this.syncPins(), signal)
     const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
     if (request.by === 'operator') await this.#share(update)
     else
-      store.waits.runInBackground(
+      store.retryPolicy.runInBackground(
         'upload a git bundle',
         this.#bundles.publish(address, { ...update, maxAgeMs: MIN_BUNDLE_INTERVAL_MS }),
       )
@@ -138,7 +138,7 @@ export class FleetRepositorySource implements RepositorySource {
     const update = { address, seen: await this.#read(address, signal), signal }
     // The new bundle must also have what was imported at other replicas.
     await this.#importBundle(update)
-    const updated = await this.#parts.copies.import(address, bundle, await this.#options(update))
+    const updated = await this.#parts.gitStore.import(address, bundle, await this.#options(update))
     await this.#share(update)
     return updated
   }
@@ -150,7 +150,7 @@ export class FleetRepositorySource implements RepositorySource {
   }
 
   async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepositoryRecord> {
-    const seen = await this.#parts.store.waits.retryUntilOutageTimeout(() => this.#shared.read(address), signal)
+    const seen = await this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#shared.read(address), signal)
     await this.#apply(address, seen)
     return seen
   }
@@ -164,21 +164,21 @@ export class FleetRepositorySource implements RepositorySource {
     request: RepositoryFetchRequest,
     signal: AbortSignal,
   ): Promise<SharedRepositoryRecord> {
-    const { store, copies } = this.#parts
+    const { store, gitStore } = this.#parts
     if (request.accepted !== undefined)
       return (await this.#read(address, signal).catch(skipInvalidRecord)) ?? EMPTY_REPOSITORY_RECORD
-    if (request.by === 'operator' || !(await copies.has(address))) return await this.#read(address, signal)
-    const seen = await store.waits.retryWithin(() => this.#shared.read(address))
+    if (request.by === 'operator' || !(await gitStore.has(address))) return await this.#read(address, signal)
+    const seen = await store.retryPolicy.retryWithin(() => this.#shared.read(address))
     await this.#apply(address, seen)
     return seen
   }
 
   async #fetchOnline(update: Update): Promise<RepositoryUpdateResult> {
-    const { copies } = this.#parts
+    const { gitStore } = this.#parts
     const { address, signal } = update
     const fetchFromOrigin = async (): Promise<RepositoryUpdateResult> =>
-      await copies.update(address, await this.#options(update))
-    const isRestored = !(await copies.has(address)) && (await this.#importBundle(update))
+      await gitStore.update(address, await this.#options(update))
+    const isRestored = !(await gitStore.has(address)) && (await this.#importBundle(update))
     const updated = await fetchFromOrigin().catch(async (error: unknown) => {
       if (!signal.aborted) await this.#importBundle(update)
       throw error
@@ -190,10 +190,10 @@ export class FleetRepositorySource implements RepositorySource {
   }
 
   async #fetchSealed(update: Update): Promise<RepositoryUpdateResult> {
-    const { copies, tags } = this.#parts
+    const { gitStore, tags } = this.#parts
     const { address } = update
     const isChanged = await this.#importBundle(update)
-    if (!(await copies.has(address))) throw notCachedError(formatRepositoryAddress(address))
+    if (!(await gitStore.has(address))) throw notCachedError(formatRepositoryAddress(address))
     const releases = await this.#freeze(update, await tags.read(address))
     return { isChanged, releases, moved: [], overruled: [], followed: [] }
   }
@@ -218,7 +218,7 @@ export class FleetRepositorySource implements RepositorySource {
     const { store, renames } = this.#parts
     await renames.write(address, to)
     if (!isDeepStrictEqual(to, seen.renamedTo))
-      await store.waits.retryUntilOutageTimeout(() => this.#shared.rename(address, to), signal)
+      await store.retryPolicy.retryUntilOutageTimeout(() => this.#shared.rename(address, to), signal)
   }
 
   /** Applies what other replicas have recorded. */
@@ -232,7 +232,7 @@ export class FleetRepositorySource implements RepositorySource {
     const { store, shutdown: signal } = this.#parts
     const result = await this.#shared.applyPurge(address, seen)
     if (result !== 'kept') return result
-    store.waits.runInBackground('put a pinned git repository back', this.#share({ address, seen, signal }))
+    store.retryPolicy.runInBackground('put a pinned git repository back', this.#share({ address, seen, signal }))
     return 0
   }
 
@@ -242,7 +242,7 @@ export class FleetRepositorySource implements RepositorySource {
     const record =
       accepted === undefined && hasAllReleaseTags(seen, proposed)
         ? seen
-        : await store.waits.retryUntilOutageTimeout(add, signal)
+        : await store.retryPolicy.retryUntilOutageTimeout(add, signal)
     const releases = new Map([...proposed, ...(await this.#shared.merge(address, record))])
     await tags.write(address, releases)
     return releases
@@ -250,8 +250,8 @@ export class FleetRepositorySource implements RepositorySource {
 
   /** Makes an operator's change available to all replicas. */
   async #share({ address, seen, accepted, signal }: Update): Promise<void> {
-    const { waits, changes } = this.#parts.store
-    const isNew = await waits.retryUntilOutageTimeout(
+    const { retryPolicy, changes } = this.#parts.store
+    const isNew = await retryPolicy.retryUntilOutageTimeout(
       () => this.#bundles.publish(address, { seen, maxAgeMs: 0, signal }),
       signal,
     )

@@ -27,11 +27,11 @@ export class GitBundleRemover {
    * @throws MirrorError `BUCKET_*`
    */
   async delete(digests: Iterable<string>): Promise<void> {
-    const { blobs, waits } = this.#store
+    const { blobs, retryPolicy } = this.#store
     const objects: { name: string; digest: string }[] = []
     for (const digest of digests) objects.push(...(await Array.fromAsync(blobs.list(digest))))
     await blobs.delete(objects, async () => {
-      const referenced = await waits.retryUntilOutageTimeout(() => this.#findReferenced())
+      const referenced = await retryPolicy.retryUntilOutageTimeout(() => this.#findReferenced())
       return new Set(objects.filter(({ digest }) => referenced.has(digest)))
     })
   }

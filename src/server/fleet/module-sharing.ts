@@ -21,7 +21,7 @@ export function createFleetModuleKind(
       exchange: (version) => sync.exchange({ address, version }),
       accept: (version, refresh) => sync.accept({ address, version }, refresh),
       purge: (version, purge) => sync.purge({ address, version }, purge),
-      publish: ({ version }) => store.waits.retryUntilOutageTimeout(() => sync.exchange({ address, version })),
+      publish: ({ version }) => store.retryPolicy.retryUntilOutageTimeout(() => sync.exchange({ address, version })),
       isPurged: async ({ version }) => (await sync.read({ address, version }))?.purged === true,
     }),
   }

@@ -126,14 +126,14 @@ export class ModuleBucketSync implements ChangeFeedFollower {
 
   /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
   async accept<T>(id: ModuleId, refresh: () => Promise<T>): Promise<T> {
-    const { records, waits } = this.#parts.store
+    const { records, retryPolicy } = this.#parts.store
     const overrule = () =>
       this.#runSerially(id, async () => {
         const own = await this.#uploadLocalCopy(id)
         // Do not restore a version that was forgotten or unpublished meanwhile.
         const change = (current?: SharedModuleRecord) =>
           own && current?.record !== null ? { ...own, overrules: true } : undefined
-        await waits.retryUntilOutageTimeout(() =>
+        await retryPolicy.retryUntilOutageTimeout(() =>
           records.update(keyOf(id), SharedModuleRecord, change, { repair: true }),
         )
         if (own?.record) await this.#ensureStored(id, own.record)

@@ -146,7 +146,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
       }
       await this.#apply(
         id,
-        await store.waits.retryUntilOutageTimeout(() =>
+        await store.retryPolicy.retryUntilOutageTimeout(() =>
           store.records.update(key, SharedReleaseRecord, replace, { repair: true }),
         ),
       )

@@ -40,11 +40,11 @@ export function createSharedActivityStore({ records }: FleetStore, recordsCaller
 }
 
 /** Runs in the background. */
-export function copyAuditLineToBucket({ bucket, records, waits }: FleetStore, line: object): void {
+export function copyAuditLineToBucket({ bucket, records, retryPolicy }: FleetStore, line: object): void {
   const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
   const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]
-  waits.runInBackground(
+  retryPolicy.runInBackground(
     'copy a line of the audit log to the bucket',
-    waits.retryUntilOutageTimeout(() => records.add(key, line)),
+    retryPolicy.retryUntilOutageTimeout(() => records.add(key, line)),
   )
 }

@@ -55,16 +55,16 @@ export class SharedGitBundleStore {
     { bundle }: SharedRepositoryRecord,
     options: RepositoryUpdateOptions,
   ): Promise<boolean> {
-    const { copies, store, log } = this.#parts
+    const { gitStore, store, log } = this.#parts
     const repository = formatRepositoryAddress(address)
     if (bundle === undefined) return false
-    if (this.#known.get(repository) === bundle.digest && (await copies.has(address))) return false
+    if (this.#known.get(repository) === bundle.digest && (await gitStore.has(address))) return false
     let object: Pick<BucketObjectStat, 'name' | 'etag'> | undefined
     const incoming = this.#open(bundle, options.signal, (opened) => {
       object = opened
     })
     try {
-      const { isChanged } = await copies.import(address, incoming, options)
+      const { isChanged } = await gitStore.import(address, incoming, options)
       this.#known.set(repository, bundle.digest)
       return isChanged
     } catch (err) {
@@ -88,13 +88,13 @@ export class SharedGitBundleStore {
   }
 
   async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: BundleUploadOptions): Promise<boolean> {
-    const { copies, store } = this.#parts
+    const { gitStore, store } = this.#parts
     const record = await this.#shared.read(address)
-    if (record.purged !== seen.purged || !(await copies.has(address))) return false
-    const own = summarizeRefs(await copies.commits(address, signal), record)
+    if (record.purged !== seen.purged || !(await gitStore.has(address))) return false
+    const own = summarizeRefs(await gitStore.commits(address, signal), record)
     const { bundle } = record
     if (bundle !== undefined && (await store.blobs.has(bundle.digest))) {
-      const isSame = bundle.refs === own.refs && bundle.head === (await copies.head(address, signal))
+      const isSame = bundle.refs === own.refs && bundle.head === (await gitStore.head(address, signal))
       if (isSame) this.#known.set(formatRepositoryAddress(address), bundle.digest)
       // The bundle may have the last copy of a release that the origin has lost.
       if (own.releases < bundle.releases) return false
@@ -108,9 +108,9 @@ export class SharedGitBundleStore {
     address: RepositoryAddress,
     { before, own, signal }: { before: SharedRepositoryRecord; own: Contents; signal: AbortSignal },
   ): Promise<boolean> {
-    const { copies, store } = this.#parts
-    if (!(await copies.isIntact(address, { signal }))) return false
-    await using created = await copies.export(address, signal)
+    const { gitStore, store } = this.#parts
+    if (!(await gitStore.isIntact(address, { signal }))) return false
+    await using created = await gitStore.export(address, signal)
     if (created === undefined) return false
     const { digest, size, head, seenAt } = created
     await store.blobs.upload(digest, { source: created, renew: true })
@@ -141,7 +141,7 @@ export class SharedGitBundleStore {
     signal: AbortSignal,
     onOpen: (object: Pick<BucketObjectStat, 'name' | 'etag'>) => void,
   ): IncomingGitBundle {
-    const { blobs, waits } = this.#parts.store
+    const { blobs, retryPolicy } = this.#parts.store
     const item = blobObjectName(bundle.digest)
     return {
       ...bundle,
@@ -152,7 +152,7 @@ export class SharedGitBundleStore {
           await save(size === bundle.size ? bytes : [])
           return true
         }
-        if (await waits.retryUntilOutageTimeout(() => blobs.read(bundle.digest, take, signal), signal)) return
+        if (await retryPolicy.retryUntilOutageTimeout(() => blobs.read(bundle.digest, take, signal), signal)) return
         throw new MirrorError('NOT_CACHED', `the bucket no longer has ${item}`, { item })
       },
     }

@@ -27,7 +27,7 @@ export class SharedVersionHistory implements FleetVersionDateSync {
     { change, isNeeded }: Parameters<FleetVersionDateSync['exchange']>[2],
   ): Promise<VersionDatesRecord> {
     const { store, sources, freshForMs } = this.#parts
-    const { records, waits, timing } = store
+    const { records, retryPolicy, timing } = store
     // Clients wait only for the read. If another replica writes first, the dates differ slightly until the next
     // exchange.
     const update = (): Promise<VersionDatesRecord> => {
@@ -38,11 +38,11 @@ export class SharedVersionHistory implements FleetVersionDateSync {
         return isDeepStrictEqual(joined, shared) ? undefined : joined
       }
       const updating = records.update(key, VersionDatesRecord, join, { repair: own.appeared !== undefined })
-      waits.runInBackground(`share ${key.join('/')}`, updating)
+      retryPolicy.runInBackground(`share ${key.join('/')}`, updating)
       updating.catch(read.reject)
       return read.promise
     }
-    const history = await waits.retryWithin(update).catch((error: unknown) => {
+    const history = await retryPolicy.retryWithin(update).catch((error: unknown) => {
       if (isNeeded || !isBucketFailure(error)) throw error
       return change(own)
     })

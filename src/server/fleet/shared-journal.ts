@@ -92,7 +92,9 @@ export class SharedJobJournal implements Journal {
       const { store, closing } = this.#parts
       this.#next = undefined
       try {
-        await (closing.aborted ? this.#write() : store.waits.retryUntilOutageTimeout(() => this.#write(), closing))
+        await (closing.aborted
+          ? this.#write()
+          : store.retryPolicy.retryUntilOutageTimeout(() => this.#write(), closing))
       } catch (error) {
         this.state = 'lost'
         throw error

@@ -48,7 +48,7 @@ export class SharedPinStore implements ChangeFeedFollower {
 
   /** Applies the latest changes if the bucket responds quickly, so that operators see their changes at any replica. */
   async catchUp(): Promise<void> {
-    await this.#store.waits.tryOnce(() => this.#store.changes.poll())
+    await this.#store.retryPolicy.tryOnce(() => this.#store.changes.poll())
   }
 
   /** If the record is missing or invalid, the copy of this replica restores it. */

@@ -81,15 +81,15 @@ export function findDigestConflict(
   return [
     ...packages.map(([name, { filename, digest }]) => ({
       filename,
-      held: digest,
+      cached: digest,
       offered: release?.platforms[name]?.digest,
     })),
     ...(cached.release?.files ?? []).map(({ filename, digest }) => ({
       filename,
-      held: digest,
+      cached: digest,
       offered: files.get(filename),
     })),
-  ].find(({ held, offered }) => offered !== undefined && offered !== held)
+  ].find(({ cached, offered }) => offered !== undefined && offered !== cached)
 }
 
 /**
@@ -112,11 +112,13 @@ export function mergeSharedRelease(
 ): SharedReleaseRecord | undefined {
   const release = shared.release && own.release ? mergeReleases(shared.release, own.release) : own.release
   const referenced: ReadonlySet<string> = release === null ? new Set() : getVerificationFileDigests(release)
-  const evidence = Object.entries({ ...own.evidence, ...shared.evidence }).filter(([digest]) => referenced.has(digest))
+  const verificationFiles = Object.entries({ ...own.evidence, ...shared.evidence }).filter(([digest]) =>
+    referenced.has(digest),
+  )
   const merged = {
     ...shared,
     release,
-    evidence: Object.fromEntries(evidence),
+    evidence: Object.fromEntries(verificationFiles),
     archives: { ...own.archives, ...shared.archives },
   }
   return isDeepStrictEqual(merged, shared) ? undefined : merged
@@ -135,11 +137,11 @@ export function planReleaseAdoption(
     replaces || cached.release === undefined ? shared.release : mergeReleases(cached.release, shared.release)
   const generation = replaces ? getLatestReleaseGeneration(cached) + 1 : Math.max(1, getLatestReleaseGeneration(cached))
   const release = { ...content, generation, firstSeenAt: shared.release.firstSeenAt }
-  const evidence = [...getVerificationFileDigests(release)].flatMap((digest) => {
+  const verificationFiles = [...getVerificationFileDigests(release)].flatMap((digest) => {
     const text = shared.evidence[digest]
     return text === undefined ? [] : [[digest, Buffer.from(text, 'base64')] as const]
   })
-  return { release, evidence: new Map(evidence), replaces }
+  return { release, verificationFiles: new Map(verificationFiles), replaces }
 }
 
 /**

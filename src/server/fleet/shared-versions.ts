@@ -50,7 +50,7 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     listed: readonly { version: Version }[],
     { deadline }: RequestContext,
   ): Promise<Entry[]> {
-    const { waits } = this.#parts.store
+    const { retryPolicy } = this.#parts.store
     const key = this.#source.keyOf(address)
     const name = key.join('/')
     const list = () =>
@@ -66,13 +66,13 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
       await this.#readEntries(findOthers())
     }
     if (isOld() || findOthers().some((other) => !this.#entries.has(entryCacheKey(other))))
-      await waits.retryWithin(update, deadline.remainingMs()).catch(catchBucketFailure)
+      await retryPolicy.retryWithin(update, deadline.remainingMs()).catch(catchBucketFailure)
     return findOthers().flatMap((other) => this.#entries.get(entryCacheKey(other))?.entry ?? [])
   }
 
   async all(
     address: Address,
-    { call, hasOwn }: { call: RequestContext; hasOwn: boolean },
+    { context, hasOwn }: { context: RequestContext; hasOwn: boolean },
   ): Promise<{ entries: Entry[]; failure?: MirrorError }> {
     const { store, sources } = this.#parts
     const key = this.#source.keyOf(address)
@@ -81,10 +81,14 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     const last = await this.#findLast(key)
     // A sealed replica's own cache is an arbitrary subset, from which a client would choose the wrong version.
     const isRequired = last === undefined && sources.isSealed(address.hostname)
-    const [load, ms] = [() => this.#load(key), call.deadline.remainingMs()]
+    const [load, ms] = [() => this.#load(key), context.deadline.remainingMs()]
     try {
       const hasFallback = !isRequired && (hasOwn || Boolean(last?.length))
-      return { entries: await (hasFallback ? store.waits.retryWithin(load, ms) : store.waits.withTimeout(ms, load)) }
+      return {
+        entries: await (hasFallback
+          ? store.retryPolicy.retryWithin(load, ms)
+          : store.retryPolicy.withTimeout(ms, load)),
+      }
     } catch (error) {
       if (isRequired) throw error
       return { entries: last ?? [], failure: catchBucketFailure(error) }

@@ -15,6 +15,6 @@ export interface FleetVersionSource<Address, Entry> {
    */
   all(
     address: Address,
-    options: { call: RequestContext; hasOwn: boolean },
+    options: { context: RequestContext; hasOwn: boolean },
   ): Promise<{ entries: Entry[]; failure?: MirrorError }>
 }

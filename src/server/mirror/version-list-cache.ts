@@ -282,9 +282,7 @@ function isNegativeResponse(
 }
 
 /** Undefined if no list is cached. */
-export function getVersionsFromCachedList(
-  remembered: CachedVersionListState<OriginVersionList>,
-): Version[] | undefined {
-  const { found } = remembered
+export function getVersionsFromCachedList(cached: CachedVersionListState<OriginVersionList>): Version[] | undefined {
+  const { found } = cached
   return found !== undefined && 'list' in found ? found.list.versions.map(({ version }) => version) : undefined
 }

@@ -108,7 +108,7 @@ export function createAdminOperations(
   const unpublishing = createUnpublishOperation({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
   jobs.register(warm.kind)
   jobs.register(verify)
-  const { isImporting, ...transfer } = createExportImportOperations(mirror, { wanted, restoration: restorer })
+  const { isImporting, ...transfer } = createExportImportOperations(mirror, { wanted, restorer })
   return {
     replica: fleet?.replica,
     fleet: fleet?.inventory,

@@ -53,10 +53,11 @@ export function createFleetServices(
   const { config, dataDirectory, blobs, holds, pins, removal, providerStore, moduleStore } = infrastructure
   const { sources, clientWork, metrics, shutdown, log } = infrastructure
   const releaseBlob = (digest: string): void =>
-    store.waits.runInBackground('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
+    store.retryPolicy.runInBackground('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
   const cacheList = (item: ItemAddress): Promise<void> =>
     item.kind === 'provider' ? versions.provider.cacheList(item.address) : versions.module.cacheList(item.address)
-  const cacheVersionList = (item: ItemAddress): void => store.waits.runInBackground(LIST_VERSIONS, cacheList(item))
+  const cacheVersionList = (item: ItemAddress): void =>
+    store.retryPolicy.runInBackground(LIST_VERSIONS, cacheList(item))
   const sharedPins = new SharedPinStore(store, pins)
   const parts: FleetParts = {
     store,
@@ -125,7 +126,7 @@ export function createFleetServices(
     shareRefresh: (local: Pick<OriginRefresher, 'refresh'>) => new FleetRefresher(operatorParts, local),
     publish: (id: ItemVersion) => dispatchByItemKind(kinds, id).publish(id),
     exchange: (id: ItemVersion) =>
-      store.waits.retryUntilOutageTimeout(() => dispatchByItemKind(kinds, id).exchange(id.version)),
+      store.retryPolicy.retryUntilOutageTimeout(() => dispatchByItemKind(kinds, id).exchange(id.version)),
     isPurged: (id: ItemVersion) => dispatchByItemKind(kinds, id).isPurged(id),
     async maintain(signal: AbortSignal) {
       await store.signAgain(signal)
@@ -152,7 +153,10 @@ export function createFleetServices(
     },
     /** Reports the latest usage, and gives running uploads up to `ms`. */
     drain: (ms: number) =>
-      Promise.all([settledWithin(usage.flush(), LAST_REPORT_MS), settledWithin(store.waits.idle(), Math.max(0, ms))]),
+      Promise.all([
+        settledWithin(usage.flush(), LAST_REPORT_MS),
+        settledWithin(store.retryPolicy.idle(), Math.max(0, ms)),
+      ]),
   }
 }
 

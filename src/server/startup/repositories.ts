@@ -29,9 +29,9 @@ export function createGitRepositoryServices(
   const { dataDirectory, sources, usage, pins, metrics, shutdown, now, log } = parts
   const { records } = dataDirectory
   const { ledger } = parts.space
-  const copies = createCopies(parts, access)
+  const gitStore = createGitStore(parts, access)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
-  const space = new RepositorySpaceTracker({ copies, pins, usage, observer: metrics.storage, onChange, now, log })
+  const space = new RepositorySpaceTracker({ gitStore, pins, usage, observer: metrics.storage, onChange, now, log })
   ledger.setOtherEvictors({
     first: () => space.evict(LONG_UNUSED_MS),
     // Which copy was used least recently is known only when all are loaded.
@@ -39,7 +39,7 @@ export function createGitRepositoryServices(
   })
   void space.load()
   const stored = {
-    copies,
+    gitStore,
     space,
     tags: new FrozenTagStore(records, log),
     renames: new RepositoryRenameStore(records, log),
@@ -67,7 +67,7 @@ function createSource({ config, upstreams, dataDirectory }: MirrorInfrastructure
   })
 }
 
-function createCopies(parts: MirrorInfrastructure, access: AccessControl): BareRepositoryStore {
+function createGitStore(parts: MirrorInfrastructure, access: AccessControl): BareRepositoryStore {
   const { config, dataDirectory, upstreams, workspaces } = parts
   return new BareRepositoryStore({
     directory: join(dataDirectory.dataDir, 'git'),

@@ -183,7 +183,7 @@ function createSpace(
       metrics.storage.cacheBytes.set(size)
       metrics.storage.setDiskUsage({ used: space.blobs.stored.isMeasured ? diskBytes : undefined })
     },
-    onRefused: () => metrics.storage.rejectedForSpace(),
+    onRejected: () => metrics.storage.rejectedForSpace(),
   })
   metrics.onRead(() => metrics.storage.setDiskUsage({ reserved: space.ledger.reserved, limit: maxSize, minFree }))
   return space

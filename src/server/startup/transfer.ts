@@ -25,7 +25,7 @@ const SAVE_MS = 10_000
 
 export function createExportImportOperations(
   mirror: AssembledMirror,
-  { wanted, restoration }: { readonly wanted: WantedListTracker; readonly restoration: LostFileRestorer },
+  { wanted, restorer }: { readonly wanted: WantedListTracker; readonly restorer: LostFileRestorer },
 ): Pick<AdminOperations, 'export' | 'import'> & { readonly isImporting: () => boolean } {
   const { config, state, inventory, inHouse, fleet, access, git, shutdown } = mirror
   const parts = {
@@ -67,7 +67,7 @@ export function createExportImportOperations(
       fleet: fleet?.inventory,
       sharedPins: fleet?.pins,
       listPublished: inHouse.listPublished,
-      restorer: restoration,
+      restorer,
       findReleaseDate: (id) => access.findReleaseDate(id),
       pack: packExportArchive,
     }),

@@ -69,8 +69,8 @@ const OWN_STYLE =
 
 /** Creates the renderer of the setup page. All input is escaped. */
 export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: SetupPageRequest) => HtmlPage {
-  return (visit) => {
-    const { baseUrl, wrongPath, auth } = visit
+  return (context) => {
+    const { baseUrl, wrongPath, auth } = context
     return renderPageLayout({
       title: `${wrongPath === undefined ? '' : 'Not found · '}Terramirror at ${baseUrl.host}`,
       style: OWN_STYLE,
@@ -78,8 +78,8 @@ export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: 
       main: html`${wrongPath === undefined ? '' : wrongPathNotice(wrongPath)}
 ${baseUrl.protocol === 'https:' ? '' : plainHttpNotice()}
 ${introduction(mirror, baseUrl)}
-${sections(mirror, visit)}`,
-      footer: footer(mirror, visit),
+${sections(mirror, context)}`,
+      footer: footer(mirror, context),
     })
   }
 }

@@ -39,7 +39,7 @@ export interface InstallationMethod {
   readonly kind: 'direct' | 'filesystem_mirror' | 'network_mirror' | 'oci_mirror'
   readonly line: number
   /** The `url` of a network mirror, the `path` of a filesystem mirror; empty for `direct`. */
-  readonly place: StringWithLine
+  readonly location: StringWithLine
   readonly include: readonly StringWithLine[]
   readonly exclude: readonly StringWithLine[]
 }
@@ -173,12 +173,13 @@ class InstallationReader {
       const known = 'direct, filesystem_mirror, network_mirror and dev_overrides'
       throw new FileFault(`unknown installation method ${kind}: ${this.#client} knows ${known}`, line)
     }
-    const place = readHcl1String(body, LOCATION_ARGUMENTS[kind]) ?? { text: '', line }
-    if (kind !== 'direct' && place.text === '') throw new FileFault(`${kind} has no ${LOCATION_ARGUMENTS[kind]}`, line)
+    const location = readHcl1String(body, LOCATION_ARGUMENTS[kind]) ?? { text: '', line }
+    if (kind !== 'direct' && location.text === '')
+      throw new FileFault(`${kind} has no ${LOCATION_ARGUMENTS[kind]}`, line)
     return {
       kind,
       line,
-      place,
+      location,
       include: readHcl1StringList(body, 'include'),
       exclude: readHcl1StringList(body, 'exclude'),
     }

@@ -81,7 +81,7 @@ export async function checkModulePackage(
   for (const client of ['terraform', 'tofu'] as const) {
     const scan = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
     for (const path of entryModules) await scanModuleRequirements({ tree, path }, scan)
-    const { problems, calls, called } = scan.needs
+    const { problems, calls, called } = scan.requirements
     for (const path of called) used.add(path)
     for (const problem of problems) (problem.kind === 'unknown' ? warnings : errors).add(describe(problem))
     for (const { file, line, source } of calls.filter((call) => ABSOLUTE_SOURCE.test(call.source))) {

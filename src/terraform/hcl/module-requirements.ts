@@ -102,10 +102,10 @@ export async function scanRootModule(
       merge.addTestProvider({ provider: labels[0] ?? '', file, line })
   }
   const configuration = merge.merged()
-  if (configuration.hasBackend || tests.length > 0) scan.needs.roots.add(path)
+  if (configuration.hasBackend || tests.length > 0) scan.requirements.roots.add(path)
   const scope = await scanConfiguration(configuration, directory, scan, { inputs })
   // A directory that only tests call stays a root: it is often an example.
-  const testing = { ...scan, optional: true, needs: { ...scan.needs, called: new Set<string>() } }
+  const testing = { ...scan, optional: true, requirements: { ...scan.requirements, called: new Set<string>() } }
   for (const { file, body } of tests) {
     const fileScan = childScan(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
     for (const run of getBlocksOfType(body, 'run')) {
@@ -155,10 +155,12 @@ export function addLockedProviders(
   scan: RequirementScan,
 ): void {
   // With `-upgrade`, the locked versions are still fetched, but do not decide what the configuration gets.
-  const { needs } = listInitArgsFromEnv(tree.files.environment).some(isUpgradeFlag) ? forkRequirementScan(scan) : scan
-  needs.locked.push(...providers)
+  const { requirements } = listInitArgsFromEnv(tree.files.environment).some(isUpgradeFlag)
+    ? forkRequirementScan(scan)
+    : scan
+  requirements.locked.push(...providers)
   const [client] = providers.flatMap(({ address }) => findClientByDefaultRegistry(address.hostname) ?? [])
-  if (client !== undefined) needs.clients.add(client)
+  if (client !== undefined) requirements.clients.add(client)
 }
 
 /** Adds the providers and problems of a merged configuration. */
@@ -171,8 +173,8 @@ export function addDeclaredProviders(
     ...each,
     ...locateRequirement({ tree, path: each.file }, each.line, scan),
   })
-  scan.needs.providers.push(...providers.map(withLocation))
-  scan.needs.problems.push(...problems.map(withLocation))
+  scan.requirements.providers.push(...providers.map(withLocation))
+  scan.requirements.problems.push(...problems.map(withLocation))
 }
 
 /**
@@ -200,7 +202,7 @@ export async function scanModuleCall(
       () => evaluateStringArgument(attributes.get(argument), scope) ?? '',
     )
   const invalid = (argument: string, reason: string) =>
-    void scan.needs.problems.push({ ...at(argument), kind: 'invalid', reason })
+    void scan.requirements.problems.push({ ...at(argument), kind: 'invalid', reason })
   const [source, version] = [text('source'), text('version')]
   if (source === undefined || version === undefined) return
   if (source === '') return invalid('source', `Missing required argument: the module ${name} has no source`)
@@ -235,10 +237,10 @@ export async function followModuleCall(
   follow: CalledModuleScanner,
   { root = from.path, chain = [] }: Omit<ModuleCaller, 'inputs'> = {},
 ): Promise<void> {
-  const { needs } = scan
+  const { requirements } = scan
   const { tree } = from
   const addRemote = (remote: string) =>
-    void needs.calls.push({
+    void requirements.calls.push({
       ...origin,
       ...(scan.key && { key: scan.key }),
       source: remote,
@@ -251,12 +253,13 @@ export async function followModuleCall(
   const path = tree.files.realPath?.(written) ?? written
   const submodule = tree.files.submoduleSource?.(path)
   if (submodule !== undefined) return addRemote(submodule)
-  if (chain.includes(path)) return void needs.problems.push({ ...origin, ...CIRCULAR_CALL_PROBLEM, optional: true })
+  if (chain.includes(path))
+    return void requirements.problems.push({ ...origin, ...CIRCULAR_CALL_PROBLEM, optional: true })
   if ((await tree.files.list(path)) === undefined) {
     const reason = `the called directory ${source} does not exist, or has no configuration files`
-    return void needs.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
+    return void requirements.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
   }
-  needs.called.add(path)
+  requirements.called.add(path)
   // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
   const optional = getTerraformFileKind(posix.basename(origin.file)) === 'module' ? origin.optional : scan.optional
   await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
@@ -280,11 +283,14 @@ async function scanConfiguration(
   return scope
 }
 
-async function detectClientsFromFiles({ tree, path }: SourceDirectory, { needs }: RequirementScan): Promise<void> {
+async function detectClientsFromFiles(
+  { tree, path }: SourceDirectory,
+  { requirements }: RequirementScan,
+): Promise<void> {
   const names = (await tree.files.list(path)) ?? []
   for (const name of names.filter(isTofuFile)) {
-    needs.clients.add('tofu')
-    if (names.includes(tofuToTfFileName(name))) needs.clients.add('terraform')
+    requirements.clients.add('tofu')
+    if (names.includes(tofuToTfFileName(name))) requirements.clients.add('terraform')
   }
 }
 

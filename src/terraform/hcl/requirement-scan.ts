@@ -76,7 +76,7 @@ export interface RequirementScan {
   /** The registry of Terragrunt's `tfr:///` addresses. */
   readonly defaultOrigin: Hostname
   /** Collects the results. */
-  readonly needs: InitRequirements
+  readonly requirements: InitRequirements
   /** True below an optional call. */
   readonly optional: boolean
   /** As in `RequirementLocation`, for everything that this root needs. */
@@ -91,24 +91,31 @@ export interface RequirementScan {
 export function startRequirementScan(
   options: Pick<RequirementScan, 'client' | 'defaultOrigin'> & Partial<RequirementScan>,
 ): RequirementScan {
-  return { optional: false, ...options, needs: new InitRequirements(), visits: { count: 0 } }
+  return { optional: false, ...options, requirements: new InitRequirements(), visits: { count: 0 } }
 }
 
 /** Continues a scan for another run of `init`, such as that of one unit of a stack. */
 export function forkRequirementScan(scan: RequirementScan): RequirementScan {
-  const needs = { ...scan.needs, providers: [], locked: [], calls: [], separate: [] }
-  scan.needs.separate.push(needs)
-  return { ...scan, needs }
+  const requirements = { ...scan.requirements, providers: [], locked: [], calls: [], separate: [] }
+  scan.requirements.separate.push(requirements)
+  return { ...scan, requirements }
 }
 
 const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init through this mirror before you export.'
 const MAX_VISITS = 20_000
 
 /** Counts a call. False if the root has made too many, which is reported once. */
-export function countCallWithinLimit({ visits, needs }: RequirementScan, location: RequirementLocation): boolean {
+export function countCallWithinLimit(
+  { visits, requirements }: RequirementScan,
+  location: RequirementLocation,
+): boolean {
   visits.count += 1
   if (visits.count === MAX_VISITS + 1) {
-    needs.problems.push({ ...location, kind: 'unknown', reason: `its root leads to more than ${MAX_VISITS} calls` })
+    requirements.problems.push({
+      ...location,
+      kind: 'unknown',
+      reason: `its root leads to more than ${MAX_VISITS} calls`,
+    })
   }
   return visits.count <= MAX_VISITS
 }
@@ -140,7 +147,7 @@ export function parseOrReport<T>(file: SourceDirectory, scan: RequirementScan, p
     return parse()
   } catch (error) {
     const location = locateRequirement(file, 1, scan)
-    scan.needs.problems.push({ ...location, ...fileFaultToProblem(error, location.file) })
+    scan.requirements.problems.push({ ...location, ...fileFaultToProblem(error, location.file) })
     return undefined
   }
 }
@@ -161,12 +168,12 @@ export function evaluateStringArgument(
 export function evaluateOrReport<T>(
   what: string,
   location: RequirementLocation,
-  { needs }: RequirementScan,
+  { requirements }: RequirementScan,
   compute: () => T,
 ): T | undefined {
   const result = tryEvaluate(compute)
   if (!(result instanceof NotConstant)) return result
-  needs.problems.push(createUnknownValueProblem(what, location, result))
+  requirements.problems.push(createUnknownValueProblem(what, location, result))
   return undefined
 }
 

@@ -23,7 +23,7 @@ export const ROOT_FILE_KINDS: readonly TerraformFileKind[] = [
 export async function scanRootRequirements(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
   const kinds = new Set((await directory.tree.files.list(directory.path))?.map(getTerraformFileKind))
   if (kinds.has('stack')) {
-    scan.needs.clients.add('terraform')
+    scan.requirements.clients.add('terraform')
     await scanTerraformStack(directory, scan)
   }
   if (kinds.has('terragruntStack')) await scanTerragruntStack(directory, scan)
@@ -43,7 +43,7 @@ export async function findIncludeOnlyDirectories(
   tree: SourceDirectory['tree'],
   roots: readonly RequirementScan[],
 ): Promise<Set<string>> {
-  const parents = new Set(roots.flatMap(({ needs }) => [...needs.parents]))
+  const parents = new Set(roots.flatMap(({ requirements }) => [...requirements.parents]))
   for (const path of parents) {
     for (const name of (await tree.files.list(path)) ?? []) {
       if (getTerraformFileKind(name) !== 'module') continue

@@ -13,7 +13,7 @@ export interface UnpackJob {
   /** The path of the new file that receives the contents of all files. */
   readonly spoolPath: string
   /** The format that the source declares. Used only if the first bytes do not identify the format. */
-  readonly stated: ArchiveFormat | undefined
+  readonly declaredFormat: ArchiveFormat | undefined
   readonly limits: UnpackLimits
 }
 
@@ -25,13 +25,13 @@ export interface UnpackJob {
 export async function unpackModuleArchive({
   path,
   spoolPath,
-  stated,
+  declaredFormat,
   limits,
 }: UnpackJob): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
   await using archive = await open(path, 'r')
   const head = Buffer.alloc(FORMAT_DETECTION_BYTES)
   await archive.read(head, 0, FORMAT_DETECTION_BYTES, 0)
-  const format = detectArchiveFormat(head, stated)
+  const format = detectArchiveFormat(head, declaredFormat)
   if (format === undefined) throw invalidModuleError('the download is not an archive (zip, or plain or compressed tar)')
   await using file = await open(spoolPath, 'wx', 0o600)
   const spool = new UnpackSpoolFile(file, { limits, packedBytes: (await archive.stat()).size })

@@ -58,13 +58,13 @@ export interface VerificationNote {
 /** A release after verification. Each requested platform is in exactly one of the first four lists. */
 export interface AuthenticatedRelease {
   readonly packages: readonly AuthenticatedPackage[]
-  readonly refused: readonly RejectedPlatform[]
+  readonly rejected: readonly RejectedPlatform[]
   readonly absent: readonly UnpublishedPlatform[]
-  readonly unanswered: readonly UnfetchedPlatform[]
+  readonly unfetched: readonly UnfetchedPlatform[]
   /** Every line of every accepted SHA256SUMS. */
   readonly filenames: ReadonlyMap<string, Sha256>
   /** The bytes of every accepted SHA256SUMS and signature, by digest. */
-  readonly evidence: ReadonlyMap<Sha256, Uint8Array>
+  readonly verificationFiles: ReadonlyMap<Sha256, Uint8Array>
   /** At least one package is under the rule `signed-checksums`. */
   readonly signed: boolean
   /** A rejection suggests that the release was republished during the fetch, so one retry is worthwhile. */
@@ -96,22 +96,22 @@ export async function authenticateRelease(
   const results = rejectContradictions(rejectUnsignedIfAnySigned(verified))
   const accepted = acceptedChecksums(results)
   const packages: AuthenticatedPackage[] = []
-  const refused: RejectedPlatform[] = []
+  const rejected: RejectedPlatform[] = []
   let mayBeMixed: boolean = results.some(({ contradicted }) => contradicted)
   for (const { published, checksums } of results) {
     const result = checksums instanceof MirrorError ? checksums : authenticatePlatform(published, checksums)
     if (!(result instanceof MirrorError)) packages.push(result)
-    else refused.push({ platform: published.platform, error: result })
+    else rejected.push({ platform: published.platform, error: result })
     // A new error means that the download metadata and its SHA256SUMS disagree.
     mayBeMixed ||= result instanceof MirrorError && (result !== checksums || result.is('SIGNATURE_INVALID'))
   }
   return {
     packages,
-    refused,
+    rejected,
     absent: release.platforms.filter((platform) => platform.kind === 'absent').map(({ kind: _, ...absent }) => absent),
-    unanswered: listUnfetchedPlatforms(release.platforms, accepted),
+    unfetched: listUnfetchedPlatforms(release.platforms, accepted),
     filenames: new Map(accepted.filter(hasSums).flatMap(({ entries }) => [...entries])),
-    evidence: new Map(accepted.flatMap(({ evidence }) => [...evidence])),
+    verificationFiles: new Map(accepted.flatMap(({ verificationFiles }) => [...verificationFiles])),
     signed: packages.some(({ authentication }) => authentication.rule === 'signed-checksums'),
     mayBeMixed,
     notes: [...accepted.flatMap(signerNotes), ...packages.flatMap(droppedHashNotes)],

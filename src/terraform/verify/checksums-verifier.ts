@@ -27,7 +27,7 @@ export interface AcceptedChecksums {
   /** The redacted URL of the SHA256SUMS. Undefined if there is none, and the metadata's own digest is used. */
   readonly sumsUrl: string | undefined
   /** The bytes of the SHA256SUMS and its signature, by digest. */
-  readonly evidence: ReadonlyMap<Sha256, Uint8Array>
+  readonly verificationFiles: ReadonlyMap<Sha256, Uint8Array>
 }
 
 /** Statuses that mean that the origin does not have a file. Object stores return 403 for a missing key. */
@@ -84,7 +84,7 @@ export class ChecksumsVerifier {
         basis: { rule: 'signed-checksums', sums: sha256(sums), signature: sha256(signature), signer },
         entries,
         sumsUrl: redactUrl(checksums.sumsUrl),
-        evidence: new Map([sums, signature].map((bytes) => [sha256(bytes), bytes])),
+        verificationFiles: new Map([sums, signature].map((bytes) => [sha256(bytes), bytes])),
       }
     })
   }
@@ -101,7 +101,7 @@ export class ChecksumsVerifier {
       },
       entries: this.#parse(sums, checksums).entries,
       sumsUrl: redactUrl(checksums.sumsUrl),
-      evidence: new Map(files.map((bytes) => [sha256(bytes), bytes])),
+      verificationFiles: new Map(files.map((bytes) => [sha256(bytes), bytes])),
     }))
   }
 
@@ -142,7 +142,7 @@ export class ChecksumsVerifier {
 function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlatform): AcceptedChecksums {
   if (shasum !== undefined) {
     const entries = new Map([[filename, shasum]])
-    return { basis: { rule: 'stated-checksum' }, entries, sumsUrl: undefined, evidence: new Map() }
+    return { basis: { rule: 'stated-checksum' }, entries, sumsUrl: undefined, verificationFiles: new Map() }
   }
   const upstreamUrl = redactUrl(documentUrl)
   const message = `no checksum for ${filename}: ${upstreamUrl} names no SHA256SUMS and states no shasum; ask the publisher to add one`

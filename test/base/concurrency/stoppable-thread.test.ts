@@ -40,30 +40,33 @@ describe('a worker thread that is creating a zlib stream', () => {
     ['when unpacking is cancelled', UNPACK, 'cancel.abort(); await unpacking'],
     ['when the process exits', UNPACK, 'process.exit(0)'],
   ])('does not crash the process %s', async (_name, start, stop) => {
-    await using folder = await createScratchDirectory()
-    await folder.write('a.zip', await makeZip([['file', 'content']]))
+    await using directory = await createScratchDirectory()
+    await directory.write('a.zip', await makeZip([['file', 'content']]))
     const script = `${start}
       const channel = new BroadcastChannel('zlib')
       await new Promise((resolve) => { channel.onmessage = resolve })
       channel.close()
       console.log('stopping')
       ${stop}`
-    const preload = await folder.write('pause.cjs', Buffer.from(PAUSE_IN_ZLIB))
-    const main = await folder.write('main.mjs', Buffer.from(script))
-    const running = promisify(execFile)(process.execPath, ['-r', preload, main], { cwd: folder.path, timeout: 60_000 })
+    const preload = await directory.write('pause.cjs', Buffer.from(PAUSE_IN_ZLIB))
+    const main = await directory.write('main.mjs', Buffer.from(script))
+    const running = promisify(execFile)(process.execPath, ['-r', preload, main], {
+      cwd: directory.path,
+      timeout: 60_000,
+    })
     expect(await running).toEqual({ stdout: 'stopping\n', stderr: '' })
   })
 })
 
 test('a thread that never returns to its event loop is terminated', async () => {
-  await using folder = await createScratchDirectory()
+  await using directory = await createScratchDirectory()
   const script = `
     import { parentPort } from 'node:worker_threads'
     import { exitThreadOnStopRequest } from ${source('base/concurrency/stoppable-thread.ts')}
     exitThreadOnStopRequest()
     parentPort.postMessage('stuck')
     for (;;);`
-  const entry = pathToFileURL(await folder.write('stuck.mjs', Buffer.from(script)))
+  const entry = pathToFileURL(await directory.write('stuck.mjs', Buffer.from(script)))
   const listeners = process.listeners('exit')
   const worker = new StoppableThread(entry, { maxHeapMb: 64, graceMs: 10 })
   await once(worker, 'message')

@@ -56,25 +56,26 @@ async function listProcesses(laptop: TestLaptop, options?: LaptopRunOptions): Pr
 }
 
 describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
-  let stage: GitTestbed
+  let testbed: GitTestbed
   const init = [first ? getClientCommandName(first) : '', 'init']
 
   beforeAll(async () => {
-    stage = await GitTestbed.open()
-    for (const name of ['registered', 'plain']) await stage.publish(name)
-    stage.origin.publishModule({
+    testbed = await GitTestbed.open()
+    for (const name of ['registered', 'plain']) await testbed.publish(name)
+    testbed.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
       location: `${getGitItemName('registered')}.git?ref=v1.0.0`,
     })
-    for (const name of ['widget', 'gadget']) await stage.origin.publish({ provider: `acme/${name}`, version: '1.0.0' })
+    for (const name of ['widget', 'gadget'])
+      await testbed.origin.publish({ provider: `acme/${name}`, version: '1.0.0' })
   })
-  beforeEach(() => stage.origin.reset())
-  afterAll(() => stage?.[Symbol.asyncDispose]())
+  beforeEach(() => testbed.origin.reset())
+  afterAll(() => testbed?.[Symbol.asyncDispose]())
 
   async function configured(): Promise<TestLaptop> {
     const laptop = await TestLaptop.create(first)
-    await laptop.configureBuiltIn(stage.origin)
+    await laptop.configureBuiltIn(testbed.origin)
     return laptop
   }
 
@@ -85,16 +86,16 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     const projects = await Promise.all(files.map((each) => laptop.project(each)))
     const runs = await Promise.all(projects.map((cwd) => laptop.exec(init, { cwd })))
     expect(runs.filter(({ code }) => code !== 0)).toEqual([])
-    expect(stage.origin.count('archive')).toBe(1)
-    expect(stage.origin.gitFetches).toBe(2)
+    expect(testbed.origin.count('archive')).toBe(1)
+    expect(testbed.origin.gitFetches).toBe(2)
   })
 
   test('offers a new release within seconds', async () => {
     await using laptop = await configured()
-    await stage.origin.publish({ provider: 'acme/fresh', version: '1.0.0' })
+    await testbed.origin.publish({ provider: 'acme/fresh', version: '1.0.0' })
     const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ fresh: '~> 1.0' }) })
     await laptop.exec(init, { cwd })
-    await stage.origin.publish({ provider: 'acme/fresh', version: '1.1.0' })
+    await testbed.origin.publish({ provider: 'acme/fresh', version: '1.1.0' })
     const upgrade = async () => (await laptop.exec([...init, '-upgrade'], { cwd })).stdout
     await expect.poll(upgrade, { interval: 10_000, timeout: 100_000 }).toContain('v1.1.0')
   })
@@ -129,12 +130,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
       expect(run.summary).toContain('1 cache hit, 0 downloads')
     }
     expect(await listProcesses(laptop)).toEqual(both)
-    await laptop.configureBuiltIn(stage.origin, {
+    await laptop.configureBuiltIn(testbed.origin, {
       policy: { providers: { exclude: [`${REGISTRY_HOST}/acme/gadget`] } },
     })
     expect((await laptop.exec(init, { cwd: await laptop.project(GADGET) })).code).toBe(1)
 
-    await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
+    await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: testbed.origin.caPem })
     const purged = await laptop.terramirror(['purge', '--local', '--yes', `${REGISTRY_HOST}/acme/gadget`])
     expect(purged).toMatchObject({ code: 0 })
     expect(await readdir(join(laptop.cache, 'extra'))).toEqual([])
@@ -148,9 +149,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     const resume = await startJob(laptop, init, { cwd: await laptop.project(WIDGET) })
     expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
     expect(await listProcesses(laptop)).toEqual([])
-    stage.origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
+    testbed.origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
     const run = resume()
-    await stage.origin.until(() => stage.origin.count('archive') === 1)
+    await testbed.origin.until(() => testbed.origin.count('archive') === 1)
     const [pid] = await listProcesses(laptop)
     process.kill(Number(pid), 'SIGKILL')
     expect(await run).toMatchObject({ code: 0 })
@@ -158,9 +159,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
 
   test("lets an operator's command finish before it stops", async () => {
     await using laptop = await configured()
-    stage.origin.fault({ kind: 'archive' }, { delayMs: 2_000 })
+    testbed.origin.fault({ kind: 'archive' }, { delayMs: 2_000 })
     const warming = laptop.terramirror(['warm', '--local', `${REGISTRY_HOST}/acme/gadget`])
-    await stage.origin.until(() => stage.origin.count('archive') > 0)
+    await testbed.origin.until(() => testbed.origin.count('archive') > 0)
     expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
     expect(await warming).toMatchObject({ code: 0, stderr: expect.not.stringContaining('Warning') })
   })
@@ -248,7 +249,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(await warm()).toMatchObject(warned)
     expect(await warm('--dry-run')).toMatchObject(warned)
     expect((await warm('tofu@1.8.0')).code).toBe(1)
-    await laptop.configureBuiltIn(stage.origin, { programs: {} })
+    await laptop.configureBuiltIn(testbed.origin, { programs: {} })
     expect((await warm()).code).toBe(1)
   })
 

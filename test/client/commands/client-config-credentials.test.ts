@@ -52,11 +52,11 @@ test('--jwt selects the audience of the jobs, not that of the login', async () =
 })
 
 test('a generated CI job expands only its token, and writes the file to a private directory', async () => {
-  await using folder = await createTempDirectory()
+  await using directory = await createTempDirectory()
   const url = 'https://mirror.example.com/$(pwd)/$PATH/'
   const [script] = parse((await run(`--job gitlab --token --base-url ${url}`)).stdout).init.script
   const show = 'terraform() { stat -c %a "$(dirname "$TF_CLI_CONFIG_FILE")"; cat "$TF_CLI_CONFIG_FILE"; }\n'
-  const env = { ...BASE_ENV, TMPDIR: folder.path, TERRAMIRROR_TOKEN: 'abc' }
+  const env = { ...BASE_ENV, TMPDIR: directory.path, TERRAMIRROR_TOKEN: 'abc' }
   const { stdout } = await run(`--token abc --base-url ${url}`)
   expect(execFileSync('sh', ['-ec', show + script], { env, encoding: 'utf8' })).toBe(`700\n${stdout}`)
 })

@@ -26,15 +26,15 @@ export class ExecComparisonFixture implements AsyncDisposable {
   readonly mirror: TestMirror
   readonly #proxy: TestForwardProxy
 
-  private constructor(stage: GitTestbed, mirror: TestMirror, proxy: TestForwardProxy) {
-    this.stage = stage
+  private constructor(testbed: GitTestbed, mirror: TestMirror, proxy: TestForwardProxy) {
+    this.stage = testbed
     this.mirror = mirror
     this.#proxy = proxy
   }
 
   static async open(config?: Record<string, unknown>, origin?: TestOriginOptions): Promise<ExecComparisonFixture> {
-    const stage = await GitTestbed.open(origin)
-    return new ExecComparisonFixture(stage, await stage.start(config), await startForwardProxy(stage.origin.port))
+    const testbed = await GitTestbed.open(origin)
+    return new ExecComparisonFixture(testbed, await testbed.start(config), await startForwardProxy(testbed.origin.port))
   }
 
   /** The caller disposes of the laptop. */

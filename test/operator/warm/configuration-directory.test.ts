@@ -50,8 +50,8 @@ async function read(path = '', options: Partial<Parameters<typeof scanDirectoryF
   return {
     ...sent,
     roots: sent.configurationRoots ?? [''],
-    calls: trees.flatMap(({ reading }) => listRemoteModuleCalls(reading.needs)),
-    problems: trees.flatMap(({ reading }) => formatScanProblems(reading.needs)),
+    calls: trees.flatMap(({ reading }) => listRemoteModuleCalls(reading.requirements)),
+    problems: trees.flatMap(({ reading }) => formatScanProblems(reading.requirements)),
     skipped: sent.checkout?.notCovered?.map(({ file }) => file).sort() ?? [],
   }
 }

@@ -159,8 +159,8 @@ describe('a replica that has nothing cached', () => {
 
 describe('bucket cleanup', () => {
   test('deletes replaced archives and old unreferenced archives from the bucket', async () => {
-    await using stage = await openFleetWithClock()
-    const { fleet, advance } = stage
+    await using testbed = await openFleetWithClock()
+    const { fleet, advance } = testbed
     const replica = await fleet.start()
     await cacheWidgetInBucket(fleet, replica, '1.0.0')
     publishNetModule(fleet.origin, '1.0.0')
@@ -193,8 +193,8 @@ describe('bucket cleanup', () => {
   test.each(['provider', 'module'])(
     'keeps an old unreferenced %s archive that is imported again during the cleanup',
     async (kind) => {
-      await using stage = await openFleetWithClock()
-      const { fleet, advance } = stage
+      await using testbed = await openFleetWithClock()
+      const { fleet, advance } = testbed
       const [first, cleaner, importer] = [
         await fleet.start(),
         await fleet.start({ shared: { syncEvery: '1h' } }),
@@ -226,8 +226,8 @@ describe('bucket cleanup', () => {
   )
 
   test('evicts from the bucket down to maxSize, keeping pinned and recently used items', async () => {
-    await using stage = await openFleetWithClock()
-    const { fleet, advance } = stage
+    await using testbed = await openFleetWithClock()
+    const { fleet, advance } = testbed
     const user = await fleet.start()
     for (const version of generatePatchVersions(3)) await publishWidgetProvider(fleet.origin, version)
     const digests: string[] = []
@@ -251,8 +251,8 @@ describe('bucket cleanup', () => {
   })
 
   test('evicts items unused for maxAge, counting only from when usage tracking began', async () => {
-    await using stage = await openFleetWithClock()
-    const { fleet, advance } = stage
+    await using testbed = await openFleetWithClock()
+    const { fleet, advance } = testbed
     const holder = await fleet.start()
     const [unused, used] = [
       await cacheWidgetInBucket(fleet, holder, '1.0.0'),

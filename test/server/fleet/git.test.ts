@@ -15,17 +15,17 @@ const SEALED = { mode: 'sealed' }
 
 const openFleet = useFleetS3Server('memory')
 let fleet: TestFleet
-let stage: GitTestbed
+let testbed: GitTestbed
 let repository: TestGitRepository
 
 function start(config = {}): Promise<TestReplica> {
-  return fleet.start(stage.options(config))
+  return fleet.start(testbed.options(config))
 }
 
 /** What a client gets for a tag after the replica has looked for changes; or the error. */
 function clone(replica: TestMirror, tag = 'v1.0.0'): Promise<string> {
-  stage.expire()
-  return stage.clone(replica, 'net', tag).catch(String)
+  testbed.expire()
+  return testbed.clone(replica, 'net', tag).catch(String)
 }
 
 async function run(replica: TestMirror, ...args: string[]): Promise<void> {
@@ -36,12 +36,12 @@ async function run(replica: TestMirror, ...args: string[]): Promise<void> {
 describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet', () => {
   beforeEach(async () => {
     fleet = await openFleet()
-    stage = await GitTestbed.open()
-    repository = await stage.publish('net')
+    testbed = await GitTestbed.open()
+    repository = await testbed.publish('net')
   })
   afterEach(async () => {
     await fleet[Symbol.asyncDispose]()
-    await stage[Symbol.asyncDispose]()
+    await testbed[Symbol.asyncDispose]()
   })
 
   test('a replica without a clone lists and exports a repository, and the size limit evicts it', async () => {
@@ -53,7 +53,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
       'exported 1 item',
     )
     await run(holder, 'import', `${empty.directory}/git.tar`)
-    await fleet.start({ ...stage.options(), shared: { maxSize: '1B', syncEvery: '20ms' } })
+    await fleet.start({ ...testbed.options(), shared: { maxSize: '1B', syncEvery: '20ms' } })
     await expect.poll(() => fleet.objects('blobs/')).toEqual([])
     await expect.poll(listed).toEqual([])
   })
@@ -73,11 +73,11 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
   })
 
   test('a repository that is pinned during its purge at another replica goes back into the bucket', async () => {
-    const holder = await fleet.start({ ...stage.options(), shared: { syncEvery: '1h' } })
+    const holder = await fleet.start({ ...testbed.options(), shared: { syncEvery: '1h' } })
     await run(holder, 'warm', ITEM)
     await run(await start(), 'purge', ITEM, '--yes')
     await requestAdmin(holder, '/pins/late', { method: 'PUT', body: { items: [ITEM] } })
-    stage.origin.fault({}, { status: 500 })
+    testbed.origin.fault({}, { status: 500 })
     expect(await clone(holder)).toBe('# one')
     const fresh = await start(SEALED)
     await expect.poll(() => clone(fresh)).toBe('# one')
@@ -97,7 +97,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
 
     const fresh = await start(SEALED)
     expect(await clone(fresh, `terramirror-kept/${commit}`)).toBe('# fix')
-    await using elsewhere = await stage.start(SEALED)
+    await using elsewhere = await testbed.start(SEALED)
     await run(fresh, 'export', `${fresh.directory}/infra.tar`, '--pins', 'infra', '--strict')
     await run(elsewhere, 'import', `${fresh.directory}/infra.tar`)
     expect(await clone(elsewhere, 'fix')).toBe('# fix')
@@ -131,8 +131,8 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
       let failed = 0
       second.link.fault = (request) =>
         request.startsWith(`LIST git/${REGISTRY_HOST}`) && failed++ < failures ? 503 : undefined
-      stage.origin.serveGit('acme/Net', repository)
-      expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
+      testbed.origin.serveGit('acme/Net', repository)
+      expect(await testbed.clone(second, 'Net', 'v1.0.0')).toBe('# one')
       expect(await fleet.objects('git/')).toEqual([RECORD])
       expect(failed).toBeGreaterThan(failures)
     },
@@ -141,9 +141,9 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
   test('a sealed replica learns from the bucket that a repository was renamed', async () => {
     const online = await start()
     await run(online, 'warm', ITEM)
-    stage.origin.serveGit('acme/moved', repository)
+    testbed.origin.serveGit('acme/moved', repository)
     const redirect = `https://${REGISTRY_HOST}/git/acme/moved.git/info/refs?service=git-upload-pack`
-    using _moved = stage.origin.fault({ kind: 'git', when: ({ url }) => url.includes('/net.git') }, { redirect })
+    using _moved = testbed.origin.fault({ kind: 'git', when: ({ url }) => url.includes('/net.git') }, { redirect })
     await run(online, 'refresh', ITEM)
     const sealed = await start({ ...SEALED, policy: { git: { exclude: [`${REGISTRY_HOST}/git/acme/moved`] } } })
     expect(await clone(sealed)).toContain('does not serve')
@@ -155,12 +155,12 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
     const [blob = ''] = await fleet.objects('blobs/')
     await fleet.overwrite(blob, 'wrong bytes')
     {
-      using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+      using _down = testbed.origin.fault({ kind: 'git' }, { status: 503 })
       expect(await clone(fresh)).toContain('502')
       expect(fresh.logText).toContain('rejected a git bundle in the bucket')
     }
     await run(old, 'verify')
-    using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+    using _down = testbed.origin.fault({ kind: 'git' }, { status: 503 })
     expect(await clone(fresh)).toBe('# one')
   })
 
@@ -176,7 +176,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
 
   test('purging a fork keeps the git bundle that it shares with another repository', async () => {
     const replica = await start()
-    stage.origin.serveGit('acme/fork', repository)
+    testbed.origin.serveGit('acme/fork', repository)
     await run(replica, 'warm', ITEM, getGitItemName('fork'))
     expect(await fleet.objects('blobs/')).toHaveLength(1)
     await run(replica, 'purge', getGitItemName('fork'), '--yes')
@@ -214,15 +214,15 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
   })
 
   test('a repository imported at one sealed replica is served by another replica', async () => {
-    await using outside = await stage.start()
+    await using outside = await testbed.start()
     const [one, other] = await Promise.all([start(SEALED), start(SEALED)])
-    const file = stage.newPath()
+    const file = testbed.newPath()
     await run(outside, 'warm', ITEM)
     await run(outside, 'export', file)
-    stage.origin.reset()
+    testbed.origin.reset()
     expect(await clone(other)).toContain('is not cached')
     await run(one, 'import', file)
-    expect([await clone(other), stage.origin.requests]).toEqual(['# one', []])
+    expect([await clone(other), testbed.origin.requests]).toEqual(['# one', []])
   })
 
   test('a switch of the default branch reaches a sealed replica', async () => {
@@ -232,7 +232,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
     await run(online, 'warm', ITEM)
     repository.git('checkout', '--quiet', 'stable')
     await run(online, 'warm', ITEM)
-    expect(await stage.clone(sealed, 'net')).toBe('# one')
+    expect(await testbed.clone(sealed, 'net')).toBe('# one')
   })
 
   test("a replica keeps serving a tag's commit if its bucket record is unreachable, altered or deleted", async () => {

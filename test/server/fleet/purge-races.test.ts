@@ -20,7 +20,7 @@ import { LINUX_PLATFORM, NET_MODULE, publishNetModule, type TestFleet, WIDGET_PR
 const openFleet = useFleetS3Server('memory')
 /** With this setting, a replica learns of a purge only by reading the item's record. */
 const NO_POLLING = { syncEvery: '1h' }
-let stage: GitTestbed
+let testbed: GitTestbed
 let exporter: TestMirror
 let digest: string
 
@@ -42,7 +42,7 @@ const KINDS = [
     kind: 'repository',
     item: getGitItemName('net'),
     purge: `/repositories?address=${getGitItemName('net')}&forget=true`,
-    use: async (mirror: TestMirror) => expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe('# one'),
+    use: async (mirror: TestMirror) => expect(await testbed.clone(mirror, 'net', 'v1.0.0')).toBe('# one'),
   },
 ]
 
@@ -57,16 +57,16 @@ async function verify(mirror: TestMirror): Promise<void> {
 }
 
 function startSealed(fleet: TestFleet) {
-  return fleet.start({ ...stage.options({ mode: 'sealed' }), shared: NO_POLLING })
+  return fleet.start({ ...testbed.options({ mode: 'sealed' }), shared: NO_POLLING })
 }
 
 describe.skipIf(findGitHttpBackend() === undefined)('a purge at one replica', () => {
   beforeAll(async () => {
-    stage = await GitTestbed.open()
-    await stage.publish('net')
-    digest = await publishWidgetProvider(stage.origin, '1.0.0')
-    publishNetModule(stage.origin, '1.0.0')
-    exporter = await startMirror(stage.options())
+    testbed = await GitTestbed.open()
+    await testbed.publish('net')
+    digest = await publishWidgetProvider(testbed.origin, '1.0.0')
+    publishNetModule(testbed.origin, '1.0.0')
+    exporter = await startMirror(testbed.options())
     for (const { kind, item, use } of KINDS) {
       await use(exporter)
       await run(exporter, 'export', join(exporter.directory, `${kind}.tar`), item)
@@ -74,7 +74,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a purge at one replica', ()
   })
   afterAll(async () => {
     await exporter?.[Symbol.asyncDispose]()
-    await stage?.[Symbol.asyncDispose]()
+    await testbed?.[Symbol.asyncDispose]()
   })
 
   describe.each(KINDS)('races with a $kind purge', ({ kind, purge, use }) => {

@@ -98,7 +98,7 @@ export async function startInMemoryReplica(
       await mirror.sharedStore?.changes.poll()
       void (operations.unpublish as ReturnType<typeof createUnpublishOperation>).keepFollowing()
       await scheduler.settle()
-      await mirror.sharedStore?.waits.idle()
+      await mirror.sharedStore?.retryPolicy.idle()
     },
     async stop(): Promise<void> {
       await Promise.allSettled([operations.close(), operations.activity.close(), operations.wanted.close()])

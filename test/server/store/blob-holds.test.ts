@@ -23,19 +23,19 @@ beforeEach(async () => {
 const exists = async () => (await blobs.stat(digest)) !== undefined
 
 test.each([
-  { purpose: 'reading', despiteReaders: false, waits: true },
-  { purpose: 'reading', despiteReaders: true, waits: false },
-  { purpose: 'recording', despiteReaders: false, waits: true },
-  { purpose: 'recording', despiteReaders: true, waits: true },
+  { purpose: 'reading', despiteReaders: false, retryPolicy: true },
+  { purpose: 'reading', despiteReaders: true, retryPolicy: false },
+  { purpose: 'recording', despiteReaders: false, retryPolicy: true },
+  { purpose: 'recording', despiteReaders: true, retryPolicy: true },
 ] as const)(
   'deleting a blob waits for its writers, and for its readers unless despiteReaders is set: %o',
-  async ({ purpose, despiteReaders, waits }) => {
+  async ({ purpose, despiteReaders, retryPolicy }) => {
     await blobs.put(bytes)
     const [first, second] = [await holds.hold(digest, purpose), await holds.hold(digest, purpose)]
-    expect(await holds.deleteIfUnused(digest, { despiteReaders })).toBe(waits ? 0 : bytes.length)
+    expect(await holds.deleteIfUnused(digest, { despiteReaders })).toBe(retryPolicy ? 0 : bytes.length)
     await first[Symbol.asyncDispose]()
     await first[Symbol.asyncDispose]()
-    expect(await exists()).toBe(waits)
+    expect(await exists()).toBe(retryPolicy)
     await second[Symbol.asyncDispose]()
     expect(await exists()).toBe(false)
   },

@@ -9,10 +9,10 @@ import { fetchHtmlPage } from './visit.ts'
 test.runIf(hasPrograms('git'))(
   'a cloned repository is in the catalog with its tags, and in the console with its caller',
   async () => {
-    await using stage = await GitTestbed.open()
-    await stage.publish('net')
-    await using mirror = await stage.start({ page: { catalog: 'all' } })
-    await stage.clone(mirror, 'net')
+    await using testbed = await GitTestbed.open()
+    await testbed.publish('net')
+    await using mirror = await testbed.start({ page: { catalog: 'all' } })
+    await testbed.clone(mirror, 'net')
     expect((await fetchHtmlPage(mirror, '/browse/repositories')).text).toContain('git/acme/net')
     expect((await fetchHtmlPage(mirror, `/browse/repositories/${REGISTRY_HOST}/git/acme/net`)).text).toContain(
       `${getGitItemName('net')}.git?ref=v1.0.0`,

@@ -34,12 +34,12 @@ const program = ['env', ...variables, process.execPath, buildRelease(release, so
 const settings = await readFile(join(source, 'docs/configuration.md'), 'utf8')
 const hasGit = settings.includes('`git.HOST.include`')
 
-await using stage = await GitTestbed.open()
-await stage.origin.publish({ provider: WIDGET_PROVIDER, version: '1.0.0', platforms: [LINUX_PLATFORM] })
-publishNetModule(stage.origin, '1.0.0')
-await stage.publish('net', { 'main.tf': RECORDED_GIT_FILE_CONTENT })
+await using testbed = await GitTestbed.open()
+await testbed.origin.publish({ provider: WIDGET_PROVIDER, version: '1.0.0', platforms: [LINUX_PLATFORM] })
+publishNetModule(testbed.origin, '1.0.0')
+await testbed.publish('net', { 'main.tf': RECORDED_GIT_FILE_CONTENT })
 // Without TLS, so that no private key is saved.
-const options = stage.options({ listen: { port: 0, tls: 'off' }, ...(hasGit ? {} : { git: undefined }) })
+const options = testbed.options({ listen: { port: 0, tls: 'off' }, ...(hasGit ? {} : { git: undefined }) })
 
 const recording: RecordedMirrorRelease = {
   hasGit,
@@ -80,7 +80,7 @@ async function recordBucket(): Promise<RecordedMirrorRelease['data']> {
 
 async function fillAndStop(mirror: SpawnedMirror): Promise<RecordedMirrorRelease['data']> {
   await snapshotServedContent(mirror)
-  if (hasGit) await stage.clone(mirror, 'net', 'v1.0.0')
+  if (hasGit) await testbed.clone(mirror, 'net', 'v1.0.0')
   const pinned = await requestAdmin(mirror, '/pins/base', {
     method: 'PUT',
     body: { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] },

@@ -36,27 +36,27 @@ describe.each(cases)(
     const hasGit = recording.hasGit && hasPrograms('git')
 
     /** Unpacks the recording into the directory of a new stage, whose origin has published nothing. */
-    async function openStage(): Promise<GitTestbed> {
-      const stage = await GitTestbed.open()
+    async function openTestbed(): Promise<GitTestbed> {
+      const testbed = await GitTestbed.open()
       execFileSync('tar', ['--no-same-owner', '-xzf', join(RECORDED_RELEASES_DIRECTORY, `${release}.tar.gz`)], {
-        cwd: stage.directory.path,
+        cwd: testbed.directory.path,
       })
-      return stage
+      return testbed
     }
 
-    function optionsFor(stage: GitTestbed, mode: 'online' | 'sealed') {
-      return { ...stage.options({ mode, ...(hasGit ? {} : { git: undefined }) }), now }
+    function optionsFor(testbed: GitTestbed, mode: 'online' | 'sealed') {
+      return { ...testbed.options({ mode, ...(hasGit ? {} : { git: undefined }) }), now }
     }
 
-    async function expectGitTag(stage: GitTestbed, mirror: TestMirror): Promise<void> {
-      if (hasGit) expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe(RECORDED_GIT_FILE_CONTENT)
+    async function expectGitTag(testbed: GitTestbed, mirror: TestMirror): Promise<void> {
+      if (hasGit) expect(await testbed.clone(mirror, 'net', 'v1.0.0')).toBe(RECORDED_GIT_FILE_CONTENT)
     }
 
     test("a sealed mirror serves, lists and verifies an older release's data directory", async () => {
-      await using stage = await openStage()
-      await using mirror = await startMirror({ ...optionsFor(stage, 'sealed'), directory: stage.directory.path })
+      await using testbed = await openTestbed()
+      await using mirror = await startMirror({ ...optionsFor(testbed, 'sealed'), directory: testbed.directory.path })
       expect(await snapshotServedContent(mirror)).toEqual(recording.data)
-      await expectGitTag(stage, mirror)
+      await expectGitTag(testbed, mirror)
       expect(await listLocallyCachedItems(mirror)).toEqual([
         `${WIDGET_PROVIDER} 1.0.0 ${LINUX_PLATFORM}`,
         `${NET_MODULE} 1.0.0`,
@@ -67,42 +67,42 @@ describe.each(cases)(
     })
 
     test('versions cached by an older release stay frozen when the origin republishes them', async () => {
-      await using stage = await openStage()
-      await stage.origin.publish({
+      await using testbed = await openTestbed()
+      await testbed.origin.publish({
         provider: WIDGET_PROVIDER,
         version: '1.0.0',
         platforms: [LINUX_PLATFORM],
         archiveBytes: 5_000,
       })
-      publishNetModule(stage.origin, '1.0.0', '# replaced')
-      if (hasGit) await stage.publish('net', { 'main.tf': '# replaced' })
-      await using mirror = await startMirror({ ...optionsFor(stage, 'online'), directory: stage.directory.path })
+      publishNetModule(testbed.origin, '1.0.0', '# replaced')
+      if (hasGit) await testbed.publish('net', { 'main.tf': '# replaced' })
+      await using mirror = await startMirror({ ...optionsFor(testbed, 'online'), directory: testbed.directory.path })
       const body = { address: `${REGISTRY_HOST}/${WIDGET_PROVIDER}`, version: '1.0.0' }
       expect((await requestAdmin(mirror, '/refresh', { method: 'POST', body })).json.code).toBe('ACCEPT_REQUIRED')
       expect(await snapshotServedContent(mirror)).toEqual(recording.data)
-      await expectGitTag(stage, mirror)
+      await expectGitTag(testbed, mirror)
     })
 
     if (recording.bucket === undefined) return
 
     test('a new sealed replica serves a bucket written by an older release', async () => {
-      await using stage = await openStage()
+      await using testbed = await openTestbed()
       const objects = createMemoryS3(TEST_BUCKET_NAME)
       // A fleet takes its time from the S3 server.
       await using s3 = await startLoopbackHttpServer((request, response) => {
         objects(request, response.setHeader('date', new Date(now()).toUTCString()))
       })
       await using fleet = await TestFleet.open(s3)
-      const directory = join(stage.directory.path, 'bucket')
+      const directory = join(testbed.directory.path, 'bucket')
       for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
         if (!entry.isFile()) continue
         const file = join(entry.parentPath, entry.name)
         const bytes = await readFile(file)
         await fleet.bucket.upload(relative(directory, file), { size: bytes.length, read: () => Readable.from([bytes]) })
       }
-      const replica = await fleet.start(optionsFor(stage, 'sealed'))
+      const replica = await fleet.start(optionsFor(testbed, 'sealed'))
       await expect.poll(() => snapshotServedContent(replica)).toEqual(recording.bucket)
-      await expectGitTag(stage, replica)
+      await expectGitTag(testbed, replica)
     })
   },
 )

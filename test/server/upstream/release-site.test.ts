@@ -83,8 +83,8 @@ describe('program releases', () => {
       keys,
     )
     const rules = { signatures: 'required', expiredKeys: 'accept', everSigned: false } as const
-    const { packages, refused } = await authenticateRelease(release, rules, new Date())
-    expect(refused).toEqual([])
+    const { packages, rejected } = await authenticateRelease(release, rules, new Date())
+    expect(rejected).toEqual([])
     expect(packages.map(({ published }) => published.archiveUrl)).toContain(
       'https://releases.hashicorp.com/terraform/0.13.1/terraform_0.13.1_linux_amd64.zip',
     )
@@ -94,7 +94,7 @@ describe('program releases', () => {
       rules,
       new Date(),
     )
-    expect([relabeled.packages, relabeled.refused[0]?.error.code]).toEqual([[], 'CHECKSUM_MISSING'])
+    expect([relabeled.packages, relabeled.rejected[0]?.error.code]).toEqual([[], 'CHECKSUM_MISSING'])
   })
 
   test.runIf(hasTestVectors)(

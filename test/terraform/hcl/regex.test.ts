@@ -95,7 +95,7 @@ describe('regular expressions in HCL', () => {
       defaultOrigin: parseHostname('example.test'),
       signal: job.signal,
     })
-    const report = vi.spyOn(scan.needs.problems, 'push').mockImplementation((...problems) => {
+    const report = vi.spyOn(scan.requirements.problems, 'push').mockImplementation((...problems) => {
       if (problems.length > 0) job.abort(new Error('canceled'))
       return 0
     })

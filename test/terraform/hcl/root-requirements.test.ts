@@ -20,7 +20,7 @@ async function follow(needs: InitRequirements, files: HclFilesByPath, path = '')
   const [call] = listInitRuns(needs).flatMap(({ calls }) => calls)
   const scan = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
   await call?.follow({ tree: createTestSourceTree(files), path }, scan)
-  return scan.needs
+  return scan.requirements
 }
 
 describe('Terraform test files', () => {

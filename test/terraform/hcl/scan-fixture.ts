@@ -30,7 +30,7 @@ export async function scanRequirements(
 ): Promise<InitRequirements> {
   const scan = startRequirementScan({ client, defaultOrigin: parseHostname('default.example.test') })
   await scanRootRequirements({ tree: createTestSourceTree(files), path }, scan)
-  return scan.needs
+  return scan.requirements
 }
 
 /** Each remote call as `SOURCE` or `SOURCE VERSION`. */

@@ -109,7 +109,7 @@ function createRoot(cases: readonly Case[]): { files: HclFilesByPath; environmen
 async function read({ files, environment }: { files: HclFilesByPath; environment: HclFilesByPath }) {
   const scan = startRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
   await scanRootRequirements({ tree: createTestSourceTree(files, environment), path: '' }, scan)
-  return scan.needs
+  return scan.requirements
 }
 
 describe('input variables', () => {

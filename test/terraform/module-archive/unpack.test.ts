@@ -41,7 +41,7 @@ async function unpack(bytes: Buffer, options: { limits?: typeof LIMITS; stated?:
   const entries = await unpackModuleArchive({
     path,
     spoolPath,
-    stated: options.stated,
+    declaredFormat: options.stated,
     limits: options.limits ?? LIMITS,
   })
   const spool = await readFile(spoolPath)
@@ -179,7 +179,7 @@ describe('unpackModuleInWorker', () => {
   it('returns entries and limit errors from the worker thread', async () => {
     const path = join(directory, 'threaded')
     await writeFile(path, tarOf('pax', '-z'))
-    const job = { path, stated: undefined, limits: LIMITS }
+    const job = { path, declaredFormat: undefined, limits: LIMITS }
     const entries = await unpackModuleInWorker(
       { ...job, spoolPath: join(directory, 's1') },
       AbortSignal.timeout(30_000),
@@ -197,7 +197,7 @@ describe('unpackModuleInWorker', () => {
     const controller = new AbortController()
     const path = join(directory, 'slow')
     await writeFile(path, tarOf('pax', '-j'))
-    const job = { path, spoolPath: join(directory, 's3'), stated: undefined, limits: LIMITS }
+    const job = { path, spoolPath: join(directory, 's3'), declaredFormat: undefined, limits: LIMITS }
     const running = unpackModuleInWorker(job, controller.signal)
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')

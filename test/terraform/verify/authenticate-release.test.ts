@@ -87,15 +87,16 @@ function authenticate(
 async function expectRejection(
   ...args: Parameters<typeof authenticate>
 ): Promise<MirrorError & { mayBeMixed: boolean }> {
-  const { packages, refused, mayBeMixed, evidence, filenames, signed } = await authenticate(...args)
+  const { packages, rejected, mayBeMixed, verificationFiles, filenames, signed } = await authenticate(...args)
   expect(packages).toEqual([])
-  expect(refused.length).toBe(1)
+  expect(rejected.length).toBe(1)
   expect(signed).toBe(false)
-  const error = refused[0]?.error
+  const error = rejected[0]?.error
   if (!(error instanceof MirrorError)) throw new Error('expected a refusal')
   expect(error.message).not.toContain('secret')
   expect(JSON.stringify(error.fields)).not.toContain('secret')
-  if (error.is('SIGNATURE_INVALID', 'SIGNATURE_REQUIRED')) expect([evidence.size, filenames.size]).toEqual([0, 0])
+  if (error.is('SIGNATURE_INVALID', 'SIGNATURE_REQUIRED'))
+    expect([verificationFiles.size, filenames.size]).toEqual([0, 0])
   return Object.assign(error, { mayBeMixed })
 }
 
@@ -123,15 +124,15 @@ describe('a signed release', () => {
       signature: sha(signature),
       signer: { fingerprint: acme.publicKey.getFingerprint(), keyExpired: false, weak: false },
     })
-    expect([...release.evidence.keys()]).toEqual([sha(sums), sha(signature)])
-    expect(release.evidence.get(assertSha256(sha(sums)))).toBe(sums)
+    expect([...release.verificationFiles.keys()]).toEqual([sha(sums), sha(signature)])
+    expect(release.verificationFiles.get(assertSha256(sha(sums)))).toBe(sums)
     expect(Object.fromEntries(release.filenames)).toEqual(
       Object.fromEntries(PLATFORMS.map((platform) => [zip(platform), digestOf(platform)])),
     )
     expect(release).toMatchObject({
-      refused: [],
+      rejected: [],
       absent: [],
-      unanswered: [],
+      unfetched: [],
       signed: true,
       mayBeMixed: false,
       notes: [],
@@ -228,7 +229,7 @@ describe('a signed release', () => {
     const release = await authenticate([published('linux_amd64'), published('windows_amd64')])
     expect(release.packages).toHaveLength(1)
     expect(release.mayBeMixed).toBe(true)
-    expect(release.refused[0]).toMatchObject({
+    expect(release.rejected[0]).toMatchObject({
       platform: { os: 'windows', arch: 'amd64' },
       error: {
         code: 'CHECKSUM_MISSING',
@@ -243,7 +244,7 @@ describe('a signed release', () => {
     const release = await authenticate([published('linux_amd64'), wrong])
     expect(release.packages).toHaveLength(1)
     expect(release.mayBeMixed).toBe(true)
-    const error = release.refused[0]?.error
+    const error = release.rejected[0]?.error
     const [expected, actual] = [digestOf('linux_arm64'), digestOf('linux_arm64', 2)]
     expect(error).toMatchObject({ code: 'CHECKSUM_MISMATCH', fields: { expected, actual } })
     expect(error?.message).toContain(expected)
@@ -323,9 +324,9 @@ describe('an unsigned release', () => {
       digest: digestOf('linux_amd64'),
       authentication: { rule: 'unsigned-checksums', digest: digestOf('linux_amd64') },
     })
-    expect(release).toMatchObject({ signed: false, refused: [] })
+    expect(release).toMatchObject({ signed: false, rejected: [] })
     expect(release.filenames.size).toBe(3)
-    expect([...release.evidence.values()]).toEqual([sums])
+    expect([...release.verificationFiles.values()]).toEqual([sums])
   })
 
   it('an unsigned release must match its SHA256SUMS, like a signed release', async () => {
@@ -348,7 +349,7 @@ describe('an unsigned release', () => {
   it('an unsigned release without SHA256SUMS is accepted by the shasum in its metadata', async () => {
     const release = await authenticate([unsigned('linux_amd64', { checksums: undefined })], [], whenListed)
     expect(release.packages[0]?.authentication).toEqual({ rule: 'stated-checksum', digest: digestOf('linux_amd64') })
-    expect(release).toMatchObject({ signed: false, filenames: new Map(), evidence: new Map() })
+    expect(release).toMatchObject({ signed: false, filenames: new Map(), verificationFiles: new Map() })
   })
 
   it('an unsigned release without any checksum is rejected', async () => {
@@ -361,7 +362,7 @@ describe('an unsigned release', () => {
     const platforms = [unsigned('linux_amd64', { checksums: 1 }), published('linux_arm64'), shasumOnly]
     const release = await authenticate(platforms, [checksums(), { ...bare, sumsUrl: `${sumsUrl}2` }], whenListed)
     expect(release.packages.map(({ published: { filename } }) => filename)).toEqual([zip('linux_arm64')])
-    expect(release.refused.map(({ error }) => error.code)).toEqual(['SIGNATURE_REQUIRED', 'SIGNATURE_REQUIRED'])
+    expect(release.rejected.map(({ error }) => error.code)).toEqual(['SIGNATURE_REQUIRED', 'SIGNATURE_REQUIRED'])
     expect(release.signed).toBe(true)
   })
 
@@ -369,9 +370,9 @@ describe('an unsigned release', () => {
     const filename = zip('linux_amd64')
     const one = unsigned('linux_amd64', { checksums: undefined })
     const two = unsigned('linux_arm64', { checksums: undefined, filename })
-    const { refused, packages, mayBeMixed } = await authenticate([one, two], [], whenListed)
+    const { rejected, packages, mayBeMixed } = await authenticate([one, two], [], whenListed)
     expect(packages).toEqual([])
-    expect(refused.map(({ error }) => error.code)).toEqual(['CHECKSUMS_INVALID', 'CHECKSUMS_INVALID'])
+    expect(rejected.map(({ error }) => error.code)).toEqual(['CHECKSUMS_INVALID', 'CHECKSUMS_INVALID'])
     expect(mayBeMixed).toBe(true)
   })
 })
@@ -388,7 +389,7 @@ describe('two SHA256SUMS of one release', () => {
     const platforms = [published('linux_amd64'), published('darwin_arm64', { checksums: 1 })]
     const release = await authenticate(platforms, checksumFiles)
     expect(release.packages).toHaveLength(2)
-    expect([release.filenames.size, release.evidence.size]).toEqual([3, 4])
+    expect([release.filenames.size, release.verificationFiles.size]).toEqual([3, 4])
   })
 
   it('two contradicting SHA256SUMS are both discarded, and their platforms are rejected', async () => {
@@ -404,10 +405,10 @@ describe('two SHA256SUMS of one release', () => {
     ]
     const release = await authenticate(platforms, checksumFiles)
     expect(release.packages.map(({ published: { filename } }) => filename)).toEqual([zip('linux_386')])
-    expect(release.refused.map(({ error }) => error.code)).toEqual(['CHECKSUMS_INVALID', 'CHECKSUMS_INVALID'])
-    expect(release.refused[0]?.error.message).toContain(digestOf('linux_amd64', 2))
+    expect(release.rejected.map(({ error }) => error.code)).toEqual(['CHECKSUMS_INVALID', 'CHECKSUMS_INVALID'])
+    expect(release.rejected[0]?.error.message).toContain(digestOf('linux_amd64', 2))
     expect([...release.filenames.keys()]).toEqual([zip('linux_386')])
-    expect(release.evidence.size).toBe(2)
+    expect(release.verificationFiles.size).toBe(2)
     expect(release.mayBeMixed).toBe(true)
   })
 })
@@ -428,9 +429,9 @@ describe("the origin's unsigned hashes", () => {
 
   it('all unsigned hashes are dropped with a warning if one contradicts the verified digest', async () => {
     const statedHashes = hashes(`zh:${digestOf('linux_amd64')}`, `zh:${digestOf('linux_amd64', 2)}`, h1)
-    const { packages, notes, refused } = await authenticate([published('linux_amd64', { statedHashes })])
+    const { packages, notes, rejected } = await authenticate([published('linux_amd64', { statedHashes })])
     expect(packages[0]?.statedHashes).toEqual([])
-    expect(refused).toEqual([])
+    expect(rejected).toEqual([])
     expect(notes).toEqual([{ level: 'warn', text: expect.stringContaining(zip('linux_amd64')) }])
   })
 })
@@ -443,18 +444,18 @@ describe('platforms without download metadata', () => {
   it('an unpublished platform is distinguished from a platform whose request failed', async () => {
     const release = await authenticate([absent, failed('linux_386')])
     expect(release.absent).toEqual([{ platform: absent.platform, upstreamUrl: sumsUrl, detail: 'no' }])
-    expect(release.unanswered).toEqual([{ platform: parsePlatform('linux_386'), error: timeout }])
-    expect(release).toMatchObject({ packages: [], refused: [], signed: false, mayBeMixed: false })
+    expect(release.unfetched).toEqual([{ platform: parsePlatform('linux_386'), error: timeout }])
+    expect(release).toMatchObject({ packages: [], rejected: [], signed: false, mayBeMixed: false })
   })
 
   it('a platform whose request failed is inferred from its _OS_ARCH.zip line in SHA256SUMS', async () => {
-    const { unanswered } = await authenticate([published('linux_amd64'), failed('linux_arm64'), failed('linux_arm')])
-    expect(unanswered[0]?.inferred).toMatchObject({
+    const { unfetched } = await authenticate([published('linux_amd64'), failed('linux_arm64'), failed('linux_arm')])
+    expect(unfetched[0]?.inferred).toMatchObject({
       filename: zip('linux_arm64'),
       digest: digestOf('linux_arm64'),
       authentication: { rule: 'signed-checksums', digest: digestOf('linux_arm64') },
     })
-    expect(unanswered[1]).toEqual({ platform: parsePlatform('linux_arm'), error: timeout })
+    expect(unfetched[1]).toEqual({ platform: parsePlatform('linux_arm'), error: timeout })
   })
 
   it.each([
@@ -466,17 +467,17 @@ describe('platforms without download metadata', () => {
       sums: bytes,
       signature: await signDetached(bytes, acme.privateKey, daysFromFixedNow(-100)),
     })
-    const { unanswered } = await authenticate(
+    const { unfetched } = await authenticate(
       [published('linux_amd64', { shasum: undefined }), failed('linux_arm64')],
       [checksumFile],
     )
-    expect(unanswered[0]).not.toHaveProperty('inferred')
+    expect(unfetched[0]).not.toHaveProperty('inferred')
   })
 
   it('a platform is not inferred from a SHA256SUMS that failed verification', async () => {
     const mixed = checksums({ sums: sumsOf(PLATFORMS, 2) })
-    const { unanswered } = await authenticate([published('linux_amd64'), failed('linux_arm64')], [mixed])
-    expect(unanswered[0]).not.toHaveProperty('inferred')
+    const { unfetched } = await authenticate([published('linux_amd64'), failed('linux_arm64')], [mixed])
+    expect(unfetched[0]).not.toHaveProperty('inferred')
   })
 })
 

@@ -205,7 +205,7 @@ export class CacheInventory {
     const throttle = new BackgroundThrottle(signal)
     for (const records of this.#records) {
       for await (const version of records.recorded()) {
-        for (const digest of version.evidence) verificationFiles.add(digest)
+        for (const digest of version.verificationFiles) verificationFiles.add(digest)
         differences += this.#correctItems(version.items, seen, changed)
         signal.throwIfAborted()
         if (this.#isComplete) await throttle.pauseIfDue()

@@ -8,7 +8,7 @@ import type { CachedItem } from './cached-item.ts'
 export interface RecordedVersionContents {
   readonly items: readonly CachedItem[]
   /** Blobs that a release needs apart from its archives. */
-  readonly evidence: Iterable<Sha256>
+  readonly verificationFiles: Iterable<Sha256>
 }
 
 export type CachedFilePurpose =

@@ -37,7 +37,7 @@ export interface DiskSpaceMonitorParts {
   /** Called after every change of the stored bytes. */
   readonly onChange: () => void
   /** As in `DiskSpaceLedgerParts`. */
-  readonly onRefused?: () => void
+  readonly onRejected?: () => void
 }
 
 /** The disk space of the mirror: usage, reservations and limits. */

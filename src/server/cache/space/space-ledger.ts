@@ -34,7 +34,7 @@ export interface DiskSpaceLedgerParts {
   /** Called with errors of background work. */
   readonly onFailure: (error: unknown) => void
   /** Called for each request that is rejected for lack of space. */
-  readonly onRefused?: () => void
+  readonly onRejected?: () => void
 }
 
 /** A waiting request is rejected after this time without progress. */
@@ -305,7 +305,7 @@ export class DiskSpaceLedger implements ReservationLedger {
     this.#queue.reject(
       full,
       (request) => this.#hasTimedOut(request),
-      () => this.#parts.onRefused?.(),
+      () => this.#parts.onRejected?.(),
     )
     if (head === this.#queue.head) await settledWithin(changed, DISK_POLL_MS)
   }
@@ -342,7 +342,7 @@ export class DiskSpaceLedger implements ReservationLedger {
   }
 
   #countRejection(error: MirrorError): MirrorError {
-    this.#parts.onRefused?.()
+    this.#parts.onRejected?.()
     return error
   }
 

@@ -20,7 +20,7 @@ export interface CachedResponseVariant {
 
 /** A rendered response, with the fields under which requests for it are logged and counted. */
 export interface CacheableResponse {
-  readonly document: RenderedJsonResponse
+  readonly rendered: RenderedJsonResponse
   /** See `CacheResult.isCurrent`. */
   readonly isCurrent: () => boolean
   readonly outcome: CacheOutcome
@@ -58,7 +58,7 @@ export class HotResponseCache {
     if (incoming.url?.includes('?')) return
     const entry = new Entry(response, this.#recorder)
     this.#entries.set(getResponseCacheKey(view, incoming), entry, {
-      size: ENTRY_BYTES + 4 * response.document.bytes.length,
+      size: ENTRY_BYTES + 4 * response.rendered.bytes.length,
     })
   }
 }
@@ -79,16 +79,16 @@ class Entry {
     this.isCurrent = response.isCurrent
     this.#response = response
     this.#recorder = recorder
-    this.#plain = this.#createVariant(200, response.document.headers, response.document.bytes)
-    this.#unmodified = this.#createVariant(304, response.document.headers, Buffer.alloc(0))
+    this.#plain = this.#createVariant(200, response.rendered.headers, response.rendered.bytes)
+    this.#unmodified = this.#createVariant(304, response.rendered.headers, Buffer.alloc(0))
   }
 
   selectVariant({ ifNoneMatch, gzip }: NegotiationHeaders): CachedResponseVariant {
-    const { document } = this.#response
-    if (document.matches(ifNoneMatch)) return this.#unmodified
-    const compressed = gzip ? document.compressed : undefined
+    const { rendered } = this.#response
+    if (rendered.matches(ifNoneMatch)) return this.#unmodified
+    const compressed = gzip ? rendered.compressed : undefined
     if (compressed === undefined) return this.#plain
-    this.#compressed ??= this.#createVariant(200, { ...document.headers, 'Content-Encoding': 'gzip' }, compressed)
+    this.#compressed ??= this.#createVariant(200, { ...rendered.headers, 'Content-Encoding': 'gzip' }, compressed)
     return this.#compressed
   }
 

@@ -21,15 +21,15 @@ export function sendMetadataResponse(
   exchange.outcome = outcome
   if (reason !== undefined) exchange.error = reason
   if (staleForMs !== undefined) exchange.staleForMs = staleForMs
-  const document = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
+  const rendered = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
   if (responseCache !== undefined && isCurrent !== undefined) {
     const { route, fields } = exchange
-    responseCache.store(getCallerView(context), incoming, { document, isCurrent, outcome, route, fields })
+    responseCache.store(getCallerView(context), incoming, { rendered, isCurrent, outcome, route, fields })
   }
-  const { headers, bytes } = document
+  const { headers, bytes } = rendered
   const { ifNoneMatch, gzip } = parseNegotiationHeaders(incoming)
-  if (document.matches(ifNoneMatch)) return context.body(null, 304, headers)
-  const compressed = gzip ? document.compressed : undefined
+  if (rendered.matches(ifNoneMatch)) return context.body(null, 304, headers)
+  const compressed = gzip ? rendered.compressed : undefined
   const encoding = compressed === undefined ? {} : { 'Content-Encoding': 'gzip' }
   const body = compressed ?? bytes
   return context.body(body, 200, { ...headers, ...encoding, 'Content-Length': String(body.length) })

@@ -126,7 +126,7 @@ async function ensureH1(
   const missing = packages.filter(({ hashes }) => !hashes.some((hash) => hash.startsWith('h1:')))
   const likely = missing.filter(({ platform }) => LIKELY_PLATFORMS.includes(formatPlatform(platform)))
   const work = likely.map(async ({ platform }) => {
-    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { call: context })
+    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { context })
     await providers.hashArchive(archive)
   })
   await settledWithin(Promise.allSettled(work), context.deadline.remainingMs() - RESERVE_MS)

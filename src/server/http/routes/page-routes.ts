@@ -57,10 +57,10 @@ export interface HtmlPage {
 
 /** The pages for people. `src/server/ui` renders them; this directory does not know what they look like. */
 export interface PageRenderer {
-  setup(visit: HtmlPageRequest): HtmlPage
-  catalog(visit: BrowsePageRequest): Promise<HtmlPage>
+  setup(context: HtmlPageRequest): HtmlPage
+  catalog(context: BrowsePageRequest): Promise<HtmlPage>
   /** `path` is that of a Markdown file, or `docs/` for the index and the search. Undefined if there is no such page. */
-  manual(path: string, visit: BrowsePageRequest): Promise<HtmlPage | undefined>
+  manual(path: string, context: BrowsePageRequest): Promise<HtmlPage | undefined>
   /** `links` is set if the visitor can sign in at an OIDC provider. */
   signIn(denial: ErrorResponseBody, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
 }

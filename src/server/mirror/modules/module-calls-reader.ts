@@ -120,7 +120,7 @@ export class ModuleCallsReader {
     for (const path of published) {
       const reading = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
       await scanModuleRequirements({ tree, path }, reading)
-      entries.push(reading.needs)
+      entries.push(reading.requirements)
     }
     return summarizeModuleDependencies(entries)
   }

@@ -39,9 +39,9 @@ export function summarizeModuleDependencies(entries: readonly InitRequirements[]
     else modules.push({ source: address, version: version ?? null })
   }
   // All directories of one configuration use the same version of a provider.
-  const providers = entries.flatMap((needs) =>
+  const providers = entries.flatMap((requirements) =>
     Array.from(
-      Map.groupBy(needs.providers, ({ source }) => formatProviderAddress(source)),
+      Map.groupBy(requirements.providers, ({ source }) => formatProviderAddress(source)),
       ([source, group]) => ({
         source,
         version: [...new Set(group.flatMap(({ constraint }) => constraint ?? []))].join(', ') || null,

@@ -38,7 +38,7 @@ export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
       yield* mapInBatches(versions, async (version) => {
         const record = await this.#cachedModules.read({ address, version })
         const items = record === undefined ? [] : [toCachedModuleItem(formatModuleName({ address, version }), record)]
-        return { items, evidence: [] }
+        return { items, verificationFiles: [] }
       })
     }
   }

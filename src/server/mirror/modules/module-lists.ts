@@ -70,7 +70,7 @@ export class ModuleVersionLists {
   async describe(address: ModuleAddress, context: RequestContext): Promise<CacheResult<ModuleVersionsAndSource>> {
     const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
-      const { entries, failure } = await this.#fleet.all(address, { call: context, hasOwn: cached.length > 0 })
+      const { entries, failure } = await this.#fleet.all(address, { context, hasOwn: cached.length > 0 })
       return { versions: await this.#restoreOrder(address, cached, entries), failure }
     }
     if (this.#sources.isSealed(address.hostname)) {

@@ -30,7 +30,7 @@ export interface ProviderArchiveInfo {
 }
 
 export interface GetArchiveOptions {
-  readonly call: RequestContext
+  readonly context: RequestContext
   /** Called several times a second while it is downloaded. */
   readonly onProgress?: (arrived: DownloadByteCount) => void
   /** Called with the archive's minimum size, early enough to cancel before anything is evicted for it. */
@@ -107,16 +107,16 @@ export class ArchiveCache {
    */
   async get(
     id: PackageId,
-    { call, onProgress, onSize, publish = false }: GetArchiveOptions,
+    { context, onProgress, onSize, publish = false }: GetArchiveOptions,
   ): Promise<CacheResult<ArchiveRecord>> {
-    const cached = await (publish ? this.findShared(id, call) : this.find(id))
+    const cached = await (publish ? this.findShared(id, context) : this.find(id))
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
-    const flight = this.#fetch(id, call)
+    const flight = this.#fetch(id, context)
     if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
     const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
     try {
-      const value = await awaitUnlessAborted(flight.done, call.cancelSignal)
-      if (publish) await this.#publish(id, call)
+      const value = await awaitUnlessAborted(flight.done, context.cancelSignal)
+      if (publish) await this.#publish(id, context)
       return { value, outcome: toCacheOutcome(flight) }
     } finally {
       clearInterval(timer)

@@ -89,13 +89,13 @@ export class ProviderItemRecords implements ItemRecordStore, RecordSchemas {
   async #readContents(id: ReleaseId): Promise<RecordedVersionContents> {
     const { archives, release } = await this.#cachedProviders.read(id)
     const items: CachedItem[] = []
-    const evidence = new Set(release === undefined ? [] : getVerificationFileDigests(release))
+    const verificationFiles = new Set(release === undefined ? [] : getVerificationFileDigests(release))
     for (const [platformName, archive] of archives) {
       const platform = tryParsePlatform(platformName)
       if (platform !== undefined) items.push(toCachedPackageItem(formatPackageName({ ...id, platform }), archive))
-      for (const digest of Object.values(getChecksumFileDigests(archive))) evidence.add(digest)
+      for (const digest of Object.values(getChecksumFileDigests(archive))) verificationFiles.add(digest)
     }
-    return { items, evidence }
+    return { items, verificationFiles }
   }
 
   async #listFiles({ address, version }: ReleaseId): Promise<CachedFile[]> {

@@ -66,13 +66,13 @@ function byPopularity(platforms: readonly Platform[]): Platform[] {
 
 /** True if every platform is known, and SHA256SUMS names no others, whose metadata would have to be fetched. */
 function coversAllPlatforms(
-  { packages, unanswered, filenames }: AuthenticatedRelease,
+  { packages, unfetched, filenames }: AuthenticatedRelease,
   platforms: readonly Platform[],
 ): boolean {
   const known = new Set(platforms.map(formatPlatform))
   const named = [...filenames.keys()].map((filename) => ARCHIVE_NAME.exec(filename)?.[1])
   const hasOthers = named.some((name) => name !== undefined && !known.has(name))
-  return packages.length > 0 && !hasOthers && unanswered.every(({ inferred }) => inferred !== undefined)
+  return packages.length > 0 && !hasOthers && unfetched.every(({ inferred }) => inferred !== undefined)
 }
 
 const ARCHIVE_NAME = /_([a-z0-9]+_[a-z0-9]+)\.zip$/

@@ -117,7 +117,7 @@ export class ProviderVersionLists {
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
     }
     const withoutOrigin = async () => {
-      const { entries, failure } = await this.#fleet.all(address, { call: context, hasOwn: cached.length > 0 })
+      const { entries, failure } = await this.#fleet.all(address, { context, hasOwn: cached.length > 0 })
       return { value: join(entries), failure }
     }
     if (this.#sources.isSealed(address.hostname)) {

@@ -140,8 +140,8 @@ export class ProviderService {
     const { providerStore, releases, hashes, sources } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, context)
-    const { release, inferred, unanswered } = result.value
-    if (unanswered !== undefined) throw unanswered
+    const { release, inferred, fetchError } = result.value
+    if (fetchError !== undefined) throw fetchError
     const { archives } = await providerStore.find(id)
     const isSealed = sources.isSealed(id.address.hostname)
     const packages: InstallablePackage[] = []
@@ -252,7 +252,7 @@ export class ProviderService {
    * @throws the same errors as `ArchiveCache.get`
    */
   async getArchive(view: CallerView, id: PackageId, options: GetArchiveOptions): Promise<CacheResult<ArchiveRecord>> {
-    return await this.#ifVisible(view, id, options.call, () => this.#parts.archives.get(id, options))
+    return await this.#ifVisible(view, id, options.context, () => this.#parts.archives.get(id, options))
   }
 
   /**
@@ -308,7 +308,7 @@ export class ProviderService {
   async getLockHashes(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<LockHashes>> {
     const { sums } = (await this.getDownload(view, id, context)).value.checksums
     const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, context)).value).entries
-    const { value: archive, outcome } = await this.getArchive(view, id, { call: context })
+    const { value: archive, outcome } = await this.getArchive(view, id, { context })
     // An archive with directory entries has two `h1:` hashes. Lock files use the last, which covers only the files.
     const h1 = (await this.hashArchive(archive)).findLast((hash) => hash.startsWith('h1:'))
     const zh = [...(files?.values() ?? [archive.digest])].map(toZhHash)

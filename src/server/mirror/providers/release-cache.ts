@@ -98,14 +98,14 @@ export class ReleaseCache {
   ): Promise<CacheResult<ReleaseState>> {
     const { graceMs } = this.#parts.freshness()
     const check = this.#checks.find(id)
-    const flight = this.#checks.startCheck(id, { call: context, documents: 'needed' })
+    const flight = this.#checks.startCheck(id, { context, documents: 'needed' })
     if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, context)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
     }
     // While platforms lack a response, there is no complete response to fall back to.
-    const maxWaitMs = known.unanswered === undefined ? graceMs - flight.ageMs : context.deadline.remainingMs()
+    const maxWaitMs = known.fetchError === undefined ? graceMs - flight.ageMs : context.deadline.remainingMs()
     if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, context)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
     return this.#toResult({ known, failure: originTimeoutError(toOriginFetchTarget(id)), confirmedAt }, 'hit')
@@ -157,7 +157,7 @@ export class ReleaseCache {
    * @throws the same errors as `get`
    */
   refresh(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
-    return this.#waitForResponse(id, this.#checks.startCheck(id, { call: context, documents: 'all' }), context)
+    return this.#waitForResponse(id, this.#checks.startCheck(id, { context, documents: 'all' }), context)
   }
 
   /**
@@ -220,7 +220,7 @@ export class ReleaseCache {
   async readVerificationFile(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
     const { providerStore, blobs } = this.#parts
     const { release } = await providerStore.find(id)
-    const unsaved = this.#checks.find(id)?.unsaved?.evidence.get(digest)
+    const unsaved = this.#checks.find(id)?.unsaved?.verificationFiles.get(digest)
     if (unsaved !== undefined) return unsaved
     if (release === undefined || !referencesVerificationFile(release, digest)) return 'unknown'
     return (await blobs.read(digest)) ?? 'lost'
@@ -269,7 +269,7 @@ export class ReleaseCache {
 
   #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheckResult): number {
     const freshness = this.#parts.freshness(address.hostname)
-    if (unsaved !== undefined || known.unanswered !== undefined) return 0
+    if (unsaved !== undefined || known.fetchError !== undefined) return 0
     if (failure !== undefined) return freshness.backOffMs
     return known.release.complete ? freshness.freshForMs : freshness.notFoundForMs
   }

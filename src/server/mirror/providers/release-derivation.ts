@@ -11,7 +11,7 @@ export function deriveOtherPlatformMetadata(offered: AuthenticatedRelease): Auth
   const sample = offered.packages[0]?.published
   if (sample === undefined || !hasPredictableUrl(sample)) return offered
   const packages = [...offered.packages]
-  for (const { platform, inferred } of offered.unanswered) {
+  for (const { platform, inferred } of offered.unfetched) {
     const adapt = (text: string): string => text.replaceAll(formatPlatform(sample.platform), formatPlatform(platform))
     if (inferred?.filename !== adapt(sample.filename)) return offered
     const { filename, digest, authentication } = inferred
@@ -25,7 +25,7 @@ export function deriveOtherPlatformMetadata(offered: AuthenticatedRelease): Auth
       statedHashes: dropContradictingHashes(digest, parsed.statedHashes),
     })
   }
-  return { ...offered, packages, unanswered: [] }
+  return { ...offered, packages, unfetched: [] }
 }
 
 /** False if the archive's URL has a possibly unique part that the SHA256SUMS URL lacks, such as an ID or signature. */

@@ -54,7 +54,7 @@ export interface ReleaseFetchRequest {
    * - `all`: all, even if the release is known to be complete.
    * - `later`: all, and no client is waiting.
    */
-  readonly documents: 'needed' | 'all' | 'later'
+  readonly platformMetadata: 'needed' | 'all' | 'later'
   /** Fires when no one is interested in the response any more. */
   readonly abandoned: AbortSignal
 }
@@ -77,24 +77,24 @@ export async function fetchAndVerifyRelease(
   {
     cached,
     comparedAt,
-    documents,
+    platformMetadata,
     ...options
   }: ReleaseFetchRequest & { cached: ProviderVersionRecords; comparedAt: number },
   parts: ReleaseFetchParts,
 ): Promise<FetchedRelease> {
-  const maxWaitMs = documents === 'later' ? parts.freshness().refreshForMs : PLATFORM_METADATA_MAX_WAIT_MS
+  const maxWaitMs = platformMetadata === 'later' ? parts.freshness().refreshForMs : PLATFORM_METADATA_MAX_WAIT_MS
   const request = await createMetadataRequest(id, { ...options, maxWaitMs }, parts)
   const { listed } = request
   // The checksums of a program are all that there is to fetch.
   if (findProgramByHost(id.address.hostname))
     return { listed, offered: await fetchPlatformMetadata(request, [], { includeUnlistedPlatforms: true }) }
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
-  const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
+  const probe = platformMetadata === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
     if (await isListEnough(request, comparedAt, parts)) return { unchanged: probe.release, comparedAt }
     const response = await fetchPlatformMetadata(request, [probe.platform])
     if (matchesRecord(response, probe.release)) return { unchanged: probe.release, comparedAt: parts.now() }
-  } else if (documents === 'needed' && platforms.length > MAX_EAGER_PLATFORMS) {
+  } else if (platformMetadata === 'needed' && platforms.length > MAX_EAGER_PLATFORMS) {
     const offered = await fetchReleaseViaOnePlatform(request, platforms)
     if (offered !== undefined)
       return { listed, offered: cached.release ? offered : deriveOtherPlatformMetadata(offered) }
@@ -102,7 +102,7 @@ export async function fetchAndVerifyRelease(
   return { listed, offered: await fetchPlatformMetadata(request, platforms, { includeUnlistedPlatforms: true }) }
 }
 
-interface PackageFetchRequest extends Omit<ReleaseFetchRequest, 'documents'> {
+interface PackageFetchRequest extends Omit<ReleaseFetchRequest, 'platformMetadata'> {
   readonly cached: ProviderVersionRecords
   /** Which SHA256SUMS and signature authenticate the metadata. */
   readonly checksums: 'stored' | 'current'
@@ -133,7 +133,7 @@ export async function fetchAndVerifyPackageMetadata(
 
 async function createMetadataRequest(
   id: ReleaseId,
-  { hops, abandoned, maxWaitMs }: Omit<ReleaseFetchRequest, 'documents'> & { readonly maxWaitMs: number },
+  { hops, abandoned, maxWaitMs }: Omit<ReleaseFetchRequest, 'platformMetadata'> & { readonly maxWaitMs: number },
   parts: ReleaseFetchParts,
 ): Promise<PlatformMetadataRequest> {
   const { address, version } = id

@@ -37,14 +37,14 @@ export type VerificationFiles = ReadonlyMap<Sha256, Uint8Array>
 /** A release record and the files that it refers to. The files must be stored first. */
 export interface ReleaseWithVerificationFiles {
   readonly release: ReleaseRecord
-  readonly evidence: VerificationFiles
+  readonly verificationFiles: VerificationFiles
 }
 
 /** A known file that the origin changed. */
 export interface ChangedReleaseFile {
   readonly filename: string
   /** The digest of the file as it is known here. */
-  readonly held: Sha256
+  readonly cached: Sha256
   /** The digest that the origin offers; undefined if it does not list the file any more. */
   readonly offered: Sha256 | undefined
 }
@@ -53,41 +53,41 @@ export interface ChangedReleaseFile {
 export function findChangedReleaseFiles({ cached, offered }: ProposedRelease): ChangedReleaseFile[] {
   const files = offeredFiles(offered)
   // Only a complete response can drop a file. Otherwise the file may be in a SHA256SUMS that was not fetched.
-  const { filenames, refused, unanswered } = offered
-  const isComplete = filenames.size > 0 && refused.length === 0 && unanswered.length === 0
+  const { filenames, rejected, unfetched } = offered
+  const isComplete = filenames.size > 0 && rejected.length === 0 && unfetched.length === 0
   const changed = new Map<string, ChangedReleaseFile>()
   // Archives count too, because the release record may have been damaged.
   for (const { filename, digest } of [...(cached.release?.files ?? []), ...cached.archives.values()]) {
     const now = files.get(filename)
     if (now === digest || (now === undefined && !isComplete)) continue
-    changed.set(filename, { filename, held: digest, offered: now })
+    changed.set(filename, { filename, cached: digest, offered: now })
   }
   return [...changed.values()]
 }
 
 /** The error for a changed file. It names both digests. */
 export function releaseChangedError(id: ReleaseId, changed: ChangedReleaseFile): MirrorError<'RELEASE_CHANGED'> {
-  const { filename, held, offered = 'not listed' } = changed
-  const message = `${formatReleaseName(id)} was republished with different content: ${filename} was ${held}, and is now ${offered}`
+  const { filename, cached, offered = 'not listed' } = changed
+  const message = `${formatReleaseName(id)} was republished with different content: ${filename} was ${cached}, and is now ${offered}`
   const { version } = id
   const address = formatProviderAddress(id.address)
-  return new MirrorError('RELEASE_CHANGED', message, { address, version, filename, held, offered })
+  return new MirrorError('RELEASE_CHANGED', message, { address, version, filename, held: cached, offered })
 }
 
 /** The record for a candidate: the previous one with what is new, or a new generation if files changed. */
 export function buildReleaseRecord(candidate: ProposedRelease): ReleaseWithVerificationFiles {
   const { id, offered, cached, listed, at, missing } = candidate
   const previous = cached.release
-  const evidence = new Map(offered.evidence)
+  const verificationFiles = new Map(offered.verificationFiles)
   const isUnchanged = findChangedReleaseFiles(candidate).length === 0
   const grown = isUnchanged ? previous : undefined
   const platforms: Record<string, ReleasePackage> = { ...grown?.platforms }
   for (const each of offered.packages) {
     const name = formatPlatform(each.published.platform)
-    platforms[name] = keepSignature(createPackage(each, evidence), grown?.platforms[name])
+    platforms[name] = keepSignature(createPackage(each, verificationFiles), grown?.platforms[name])
   }
   // The origin's response for one platform overrides derived metadata. A fault of the whole release does not.
-  for (const { platform } of offered.packages.length > 0 ? [...offered.absent, ...offered.refused] : []) {
+  for (const { platform } of offered.packages.length > 0 ? [...offered.absent, ...offered.rejected] : []) {
     const name = formatPlatform(platform)
     if (platforms[name]?.derived && !cached.archives.has(name)) delete platforms[name]
   }
@@ -107,7 +107,7 @@ export function buildReleaseRecord(candidate: ProposedRelease): ReleaseWithVerif
   }
   const outdated = outdatedChecksums(previous, release)
   if (outdated.length > 0) release.outdatedChecksums = outdated
-  return { release, evidence }
+  return { release, verificationFiles }
 }
 
 /** Checks all records of the version, because the release record may have been lost. 0 if there are none. */
@@ -154,14 +154,14 @@ export function isSameReleaseRecord(previous: ReleaseRecord | undefined, next: R
 }
 
 /** Keys and `packages` are large and the same for all platforms, so they are stored as separate blobs. */
-function createPackage(offered: AuthenticatedPackage, evidence: Map<Sha256, Uint8Array>): ReleasePackage {
+function createPackage(offered: AuthenticatedPackage, verificationFiles: Map<Sha256, Uint8Array>): ReleasePackage {
   const { published, digest, authentication, statedHashes } = offered
   const { signing_keys: signingKeys, packages, ...document } = published.document
   const addBlob = (value: JsonValue | undefined): Sha256 | undefined => {
     if (value === undefined) return undefined
     const bytes = Buffer.from(JSON.stringify(value))
     const digest = assertSha256(createHash('sha256').update(bytes).digest('hex'))
-    evidence.set(digest, bytes)
+    verificationFiles.set(digest, bytes)
     return digest
   }
   const signingKeysBlob = addBlob(signingKeys)

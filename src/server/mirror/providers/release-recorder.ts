@@ -33,7 +33,7 @@ import {
 /** A release that could not be written. Until it can be, responses use the verification files in memory. */
 export interface UnsavedRelease {
   readonly error: MirrorError
-  readonly evidence: VerificationFiles
+  readonly verificationFiles: VerificationFiles
 }
 
 /** The state of a release after new metadata for it was accepted. */
@@ -111,7 +111,7 @@ export class ReleaseRecorder {
         changed,
       }
     }
-    const unusable = [...offered.refused, ...offered.unanswered][0]?.error
+    const unusable = [...offered.rejected, ...offered.unfetched][0]?.error
     if (offered.packages.length === 0 && unusable !== undefined) throw unusable
     const next = { ...buildReleaseRecord(candidate), replaces: replace && files.length > 0 }
     const unsaved = await this.#record(version, next, offered)
@@ -125,10 +125,10 @@ export class ReleaseRecorder {
   async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
     const { replacement, now } = this.#parts
     const { cached } = version
-    const { release, evidence, replaces } = next
+    const { release, verificationFiles, replaces } = next
     const save = () => this.#save(version, next)
     if (replaces && cached.frozen !== undefined) await replacement.replace(version, release, save)
-    else if (!isDeepStrictEqual(cached.release, release) || !(await this.#hasAll(evidence))) await save()
+    else if (!isDeepStrictEqual(cached.release, release) || !(await this.#hasAll(verificationFiles))) await save()
     if (cached.frozen === undefined) await version.freeze(release.generation, new Date(now()).toISOString())
   }
 
@@ -138,21 +138,21 @@ export class ReleaseRecorder {
     offered: AuthenticatedRelease,
   ): Promise<UnsavedRelease | undefined> {
     const { replacement, log } = this.#parts
-    const { release, evidence } = next
+    const { release, verificationFiles } = next
     if (next.replaces) {
       // A platform without a response would be lost, although the origin may still publish it.
-      if (offered.unanswered[0] !== undefined) throw offered.unanswered[0].error
+      if (offered.unfetched[0] !== undefined) throw offered.unfetched[0].error
       await replacement.replace(version, release, () => this.#save(version, next))
       return undefined
     }
-    const isRecorded = isSameReleaseRecord(version.cached.release, release) && (await this.#hasAll(evidence))
+    const isRecorded = isSameReleaseRecord(version.cached.release, release) && (await this.#hasAll(verificationFiles))
     try {
       if (!isRecorded && offered.packages.length > 0) await this.#save(version, next)
       return undefined
     } catch (error) {
       if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error
       log.error({ release: formatReleaseName(version.id), err: error }, 'could not record a release')
-      return { error, evidence }
+      return { error, verificationFiles }
     }
   }
 
@@ -163,11 +163,14 @@ export class ReleaseRecorder {
   }
 
   /** Writes the verification files, the trust record and the release in that order, so that a crash is harmless. */
-  async #save(locked: LockedProviderVersion, { release, evidence }: ReleaseWithVerificationFiles): Promise<void> {
+  async #save(
+    locked: LockedProviderVersion,
+    { release, verificationFiles }: ReleaseWithVerificationFiles,
+  ): Promise<void> {
     const { providerStore, holds, blobs } = this.#parts
     const { address } = locked.id
     await using held = new AsyncDisposableStack()
-    for (const [digest, bytes] of evidence) {
+    for (const [digest, bytes] of verificationFiles) {
       held.use(await holds.hold(digest, 'recording'))
       await blobs.put(bytes)
     }
@@ -182,8 +185,9 @@ export class ReleaseRecorder {
     await locked.saveRelease(release)
   }
 
-  async #hasAll(evidence: VerificationFiles): Promise<boolean> {
-    for (const digest of evidence.keys()) if ((await this.#parts.blobs.stat(digest)) === undefined) return false
+  async #hasAll(verificationFiles: VerificationFiles): Promise<boolean> {
+    for (const digest of verificationFiles.keys())
+      if ((await this.#parts.blobs.stat(digest)) === undefined) return false
     return true
   }
 }
@@ -191,13 +195,13 @@ export class ReleaseRecorder {
 /** Counts and logs the result of authenticating a release. */
 function reportVerification(
   release: string,
-  { packages, refused, unanswered, absent, notes }: AuthenticatedRelease,
+  { packages, rejected, unfetched, absent, notes }: AuthenticatedRelease,
   { observer, log }: Pick<ReleaseRecorderParts, 'observer' | 'log'>,
 ): void {
   for (const { authentication } of packages) observer.verificationEnded(authentication.rule)
-  for (const { error } of refused) observer.verificationEnded(error.code)
-  warnOncePerCode(refused, (line) => log.warn({ release, ...line }, 'rejected platforms of a release'))
-  const failed = unanswered.filter(({ isDeferred }) => !isDeferred)
+  for (const { error } of rejected) observer.verificationEnded(error.code)
+  warnOncePerCode(rejected, (line) => log.warn({ release, ...line }, 'rejected platforms of a release'))
+  const failed = unfetched.filter(({ isDeferred }) => !isDeferred)
   warnOncePerCode(failed, (line) => log.warn({ release, ...line }, 'no response for platforms of a release'))
   for (const { platform, detail } of absent) {
     log.info({ release, platform: formatPlatform(platform), detail }, 'the origin does not publish a listed platform')

@@ -110,7 +110,7 @@ export class ReleaseRevalidator {
   ): Promise<ReleaseCheckResult> {
     const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
     const { done } = this.#flights.run(key, (_, abandoned) =>
-      this.#fetch(id, { hops, documents: 'all', abandoned }, { replace }),
+      this.#fetch(id, { hops, platformMetadata: 'all', abandoned }, { replace }),
     )
     return await done
   }
@@ -118,13 +118,13 @@ export class ReleaseRevalidator {
   /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
   startCheck(
     id: ReleaseId,
-    { call, documents }: { call: RequestContext; documents: 'needed' | 'all' },
+    { context, documents }: { context: RequestContext; documents: 'needed' | 'all' },
   ): InFlightWork<ReleaseCheckResult> {
     const name = formatReleaseName(id)
     return this.#flights.run(
       documents === 'all' ? `${name} (all)` : name,
-      (_, abandoned) => this.#check(id, { hops: call.hops, documents, abandoned }),
-      call.cancelSignal,
+      (_, abandoned) => this.#check(id, { hops: context.hops, platformMetadata: documents, abandoned }),
+      context.cancelSignal,
     )
   }
 
@@ -140,7 +140,7 @@ export class ReleaseRevalidator {
       const first = await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'stored' }, this.#parts)
       // The release may have new files or a new key.
       const { listed, offered } =
-        first.offered.refused.length > 0
+        first.offered.rejected.length > 0
           ? await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'current' }, this.#parts)
           : first
       const problem = getErrorsByPlatform(offered, id).get(formatPlatform(id.platform))
@@ -151,7 +151,7 @@ export class ReleaseRevalidator {
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
-      const again = this.startCheck(id, { call: context, documents: 'all' })
+      const again = this.startCheck(id, { context, documents: 'all' })
       return (await awaitOriginOrTimeout(again.done, deadline.signal, toOriginFetchTarget(id))).known
     }
     return (await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id))).known
@@ -173,21 +173,21 @@ export class ReleaseRevalidator {
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
     return (
       await awaitOriginOrTimeout(
-        this.startCheck(id, { call: context, documents: 'all' }).done,
+        this.startCheck(id, { context, documents: 'all' }).done,
         context.deadline.signal,
         toOriginFetchTarget(id),
       )
     ).known
   }
 
-  async #confirm(id: PackageId, request: Omit<ReleaseFetchRequest, 'documents'>): Promise<Confirmation> {
+  async #confirm(id: PackageId, request: Omit<ReleaseFetchRequest, 'platformMetadata'>): Promise<Confirmation> {
     const cached = await this.#parts.providerStore.find(id)
     const { listed, offered } = await fetchAndVerifyPackageMetadata(
       id,
       { ...request, cached, checksums: 'stored' },
       this.#parts,
     )
-    if (offered.absent.length + offered.refused.length > 0) return 'contradicted'
+    if (offered.absent.length + offered.rejected.length > 0) return 'contradicted'
     if (offered.packages.length === 0) return undefined
     const accepted = await this.#recorder.accept(id.address, listed, offered)
     // Replacing derived metadata is not a check of the release.
@@ -206,7 +206,7 @@ export class ReleaseRevalidator {
     const work = async (abandoned: AbortSignal): Promise<void> => {
       await sleep(DEFERRED_FETCH_DELAY_MS, undefined, { signal: abandoned, ref: false })
       if ((await this.#parts.providerStore.find(id)).release?.complete) return
-      const fetching = this.#fetch(id, { hops, documents: 'later', abandoned })
+      const fetching = this.#fetch(id, { hops, platformMetadata: 'later', abandoned })
       this.#running.set(release, fetching)
       await fetching.finally(() => this.#running.delete(release))
     }
@@ -256,7 +256,7 @@ export class ReleaseRevalidator {
       })
     }
     const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace })
-    const isPartial = fetched.offered.unanswered.some(({ isDeferred }) => isDeferred)
+    const isPartial = fetched.offered.unfetched.some(({ isDeferred }) => isDeferred)
     if (isPartial && !accepted.known.release.complete) this.#fetchDeferred(id, request.hops)
     const matches = accepted.changed?.adopted !== false && !accepted.unsaved && fetched.offered.packages.length > 0
     return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })

@@ -13,7 +13,7 @@ export interface ReleaseState {
   /** Why a platform that was requested is not in `release`. By `OS_ARCH`. */
   readonly problems: ReadonlyMap<string, MirrorError>
   /** Set if the origin did not respond for a platform that is neither recorded nor inferred. */
-  readonly unanswered: MirrorError | undefined
+  readonly fetchError: MirrorError | undefined
 }
 
 /** True if there is nothing to serve: the origin responded with a 404 for every platform. */
@@ -23,7 +23,7 @@ export function hasNoPackages({ release, inferred }: ReleaseState): boolean {
 
 /** Combines a record with the unresolved platforms of `before`, except those that are now recorded. */
 export function toReleaseState(release: ReleaseRecord, before?: ReleaseState): ReleaseState {
-  if (before === undefined) return { release, inferred: new Map(), problems: new Map(), unanswered: undefined }
+  if (before === undefined) return { release, inferred: new Map(), problems: new Map(), fetchError: undefined }
   return {
     ...before,
     release,
@@ -39,14 +39,14 @@ export function toPartialReleaseState(
   problems: ReadonlyMap<string, MirrorError>,
 ): ReleaseState {
   const inferred = new Map<string, PackageFromChecksums>()
-  let unanswered: MirrorError | undefined
-  for (const platform of offered.unanswered) {
+  let fetchError: MirrorError | undefined
+  for (const platform of offered.unfetched) {
     const name = formatPlatform(platform.platform)
     if (release.platforms[name] !== undefined || platform.isLeftOut) continue
-    if (platform.inferred === undefined) unanswered ??= platform.error
+    if (platform.inferred === undefined) fetchError ??= platform.error
     else inferred.set(name, platform.inferred)
   }
-  return { release, inferred, problems: omitRecorded(release, problems), unanswered }
+  return { release, inferred, problems: omitRecorded(release, problems), fetchError }
 }
 
 /** A frozen release whose origin now offers other files. New platforms in that offer are rejected, not absent. */
@@ -64,14 +64,14 @@ function omitRecorded<T>(release: ReleaseRecord, byPlatform: ReadonlyMap<string,
 }
 
 /** Platforms that were requested, or will be, and are not among the accepted packages. As `OS_ARCH`. */
-export function listMissingPlatforms({ refused, unanswered, absent }: AuthenticatedRelease): string[] {
-  return [...refused, ...unanswered, ...absent].map(({ platform }) => formatPlatform(platform))
+export function listMissingPlatforms({ rejected, unfetched, absent }: AuthenticatedRelease): string[] {
+  return [...rejected, ...unfetched, ...absent].map(({ platform }) => formatPlatform(platform))
 }
 
 /** Why platforms that were requested are not among the accepted packages, by `OS_ARCH`. */
-export function getErrorsByPlatform({ refused, unanswered, absent }: AuthenticatedRelease, id: ReleaseId) {
+export function getErrorsByPlatform({ rejected, unfetched, absent }: AuthenticatedRelease, id: ReleaseId) {
   const problems = new Map<string, MirrorError>()
-  const failed = [...refused, ...unanswered.filter(({ isDeferred }) => !isDeferred)]
+  const failed = [...rejected, ...unfetched.filter(({ isDeferred }) => !isDeferred)]
   for (const { platform, error } of failed) problems.set(formatPlatform(platform), error)
   for (const { platform, upstreamUrl, detail } of absent) {
     const name = formatPlatform(platform)

@@ -32,17 +32,17 @@ export interface CommitConfigFiles {
  *   of the signal
  */
 export async function resolveRefToCommit(
-  { copies, space, sources, updates }: RepositoryParts,
+  { gitStore, space, sources, updates }: RepositoryParts,
   address: RepositoryAddress,
   { ref }: { readonly ref?: string | undefined; readonly subfolder: string | undefined },
   signal: AbortSignal,
 ): Promise<GitRefLookupResult & { readonly repository: string }> {
   const found = await space.use(address, async () => {
-    const known = await copies.resolve(address, ref, signal)
+    const known = await gitStore.resolve(address, ref, signal)
     if (known !== undefined || !sources.canFetch(address.host) || ref === undefined || !isFullCommitId(ref))
       return known
     await awaitUnlessAborted(updates.fetch(address, { by: 'operator', wanted: [ref] }), signal)
-    return await copies.resolve(address, ref, signal)
+    return await gitStore.resolve(address, ref, signal)
   })
   if (found === undefined) throw unknownRef(address, ref ?? 'HEAD')
   return { repository: formatRepositoryAddress(address), ...found }
@@ -54,14 +54,14 @@ export async function resolveRefToCommit(
  * @throws MirrorError `MODULE_INVALID`, also when a directory is listed; the reason of the signal
  */
 export async function openCommitConfigFiles(
-  { copies, space }: RepositoryParts,
+  { gitStore, space }: RepositoryParts,
   address: RepositoryAddress,
   { ref, commit }: { readonly ref: string | undefined; readonly commit: string },
   signal: AbortSignal,
 ): Promise<CommitConfigFiles> {
   const withTree = <T>(work: (tree: CommitTree) => Promise<T>) =>
     space.use(address, async () => {
-      await using tree = await copies.open(address, commit, signal)
+      await using tree = await gitStore.open(address, commit, signal)
       return await work(tree)
     })
   const { names, submodules, lfsFile } = await withTree(async (tree) => ({

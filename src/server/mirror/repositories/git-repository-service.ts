@@ -82,10 +82,10 @@ export class GitRepositoryService {
     request: UploadPackRequest,
     send: Send,
   ): Promise<void> {
-    const { space, copies, source } = this.#parts
+    const { space, gitStore, source } = this.#parts
     const { body, signal } = request
     await space.use(address, async () => {
-      if (source.assertOffered || !(await copies.has(address))) await this.#refresh(address)
+      if (source.assertOffered || !(await gitStore.has(address))) await this.#refresh(address)
       if (body !== undefined) await this.#refreshRefs(address, findPullRequestRefs(body))
       await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
@@ -100,10 +100,10 @@ export class GitRepositoryService {
    * @throws the same errors as `serveUploadPack`
    */
   async hasRef(view: CallerView, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
-    const { space, copies } = this.#parts
+    const { space, gitStore } = this.#parts
     await this.refresh(address)
     await this.#assertNewNameVisible(view, address)
-    return (await space.use(address, () => copies.resolve(address, ref, signal)))?.isInClone === true
+    return (await space.use(address, () => gitStore.resolve(address, ref, signal)))?.isInClone === true
   }
 
   async #assertNewNameVisible({ filter }: CallerView, address: RepositoryAddress): Promise<void> {
@@ -119,8 +119,8 @@ export class GitRepositoryService {
   }
 
   async #updateIfDue(address: RepositoryAddress, revalidate: boolean): Promise<CacheOutcome> {
-    const { copies, updates, sources, now } = this.#parts
-    const isCached = (await copies.has(address)) || (await updates.restore(address))
+    const { gitStore, updates, sources, now } = this.#parts
+    const isCached = (await gitStore.has(address)) || (await updates.restore(address))
     const last = updates.last(address)
     // After a denial, the next fetch may have a new token.
     const isUpdateFresh =
@@ -173,7 +173,7 @@ export class GitRepositoryService {
 
   async #respond(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
     await send(
-      (await this.#parts.copies.serveUploadPack(address, request)) ??
+      (await this.#parts.gitStore.serveUploadPack(address, request)) ??
         (await this.#respondAfterUpdate(address, request)),
     )
   }
@@ -183,10 +183,10 @@ export class GitRepositoryService {
     address: RepositoryAddress,
     request: UploadPackRequest,
   ): Promise<AsyncIterable<Uint8Array>> {
-    const { copies, updates, sources, now } = this.#parts
+    const { gitStore, updates, sources, now } = this.#parts
     const name = formatRepositoryAddress(address)
     const missedAt = this.#missed.get(name)
-    const isBackingOff = missedAt !== undefined && isFresh(now() - missedAt, FRESH_MS) && (await copies.has(address))
+    const isBackingOff = missedAt !== undefined && isFresh(now() - missedAt, FRESH_MS) && (await gitStore.has(address))
     if (!sources.canFetch(address.host)) throw missingObject(address)
     // After an update that failed, no one knows whether the commit exists.
     if (isBackingOff) throw updates.last(address)?.failure ?? missingObject(address)
@@ -194,7 +194,7 @@ export class GitRepositoryService {
       const { done, joined } = updates.join(address, request.body && findRequestedCommits(request.body))
       // Even if the origin is down, the commit may have come from the bucket of a fleet.
       await Promise.allSettled([done])
-      const response = (await copies.has(address)) ? await copies.serveUploadPack(address, request) : undefined
+      const response = (await gitStore.has(address)) ? await gitStore.serveUploadPack(address, request) : undefined
       if (response !== undefined) return response
       // An update that was already running may have begun before the commit existed.
       if (joined && tries === 1) continue

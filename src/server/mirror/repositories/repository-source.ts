@@ -53,7 +53,7 @@ export interface RepositorySource {
 }
 
 export interface RepositorySourceParts {
-  readonly copies: GitRepositoryStore
+  readonly gitStore: GitRepositoryStore
   readonly space: RepositorySpaceTracker
   readonly tags: FrozenTagStore
   readonly renames: RepositoryRenameStore
@@ -62,7 +62,7 @@ export interface RepositorySourceParts {
 
 /** The source of a single mirror. */
 export function createOriginRepositorySource({
-  copies,
+  gitStore,
   space,
   tags,
   renames,
@@ -77,9 +77,10 @@ export function createOriginRepositorySource({
   return {
     async fetch(address, { accepted, wanted }, signal) {
       if (sources.isSealed(address.host)) throw notCachedError(formatRepositoryAddress(address))
-      return await copies.update(address, { ...(await optionsFor(address, signal)), accepted, wanted })
+      return await gitStore.update(address, { ...(await optionsFor(address, signal)), accepted, wanted })
     },
-    import: async (address, bundle, signal) => await copies.import(address, bundle, await optionsFor(address, signal)),
+    import: async (address, bundle, signal) =>
+      await gitStore.import(address, bundle, await optionsFor(address, signal)),
     async purge(address, { forget }) {
       const bytes = await space.delete(address)
       if (forget) await tags.forget(address)

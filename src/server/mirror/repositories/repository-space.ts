@@ -6,7 +6,7 @@ import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/git-repository-store.ts'
 
 export interface RepositorySpaceTrackerParts {
-  readonly copies: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
+  readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly usage: Pick<UsageTracker, 'forget'>
   readonly observer: Pick<DiskSpaceObserver, 'evicted'>
@@ -77,7 +77,7 @@ export class RepositorySpaceTracker {
   /** Measures a copy after it was fetched. */
   async measure(address: RepositoryAddress): Promise<void> {
     const name = formatRepositoryAddress(address)
-    const copy = await this.#parts.copies.touch(address)
+    const copy = await this.#parts.gitStore.touch(address)
     if (copy === undefined) this.#known.delete(name)
     else this.#known.set(name, { ...copy, name, usedAt: this.#parts.now() })
     this.#report()
@@ -86,7 +86,7 @@ export class RepositorySpaceTracker {
   /** Deletes a copy, even if it is pinned or in use. Returns the freed bytes. */
   async delete(address: RepositoryAddress): Promise<number> {
     const name = formatRepositoryAddress(address)
-    const deleted = this.#parts.copies.delete(address)
+    const deleted = this.#parts.gitStore.delete(address)
     this.#deleting.set(name, Promise.allSettled([deleted]))
     await deleted.finally(() => this.#deleting.delete(name))
     const bytes = this.#known.get(name)?.bytes ?? 0
@@ -117,7 +117,7 @@ export class RepositorySpaceTracker {
 
   async #load(): Promise<void> {
     try {
-      for await (const copy of this.#parts.copies.list()) {
+      for await (const copy of this.#parts.gitStore.list()) {
         const name = formatRepositoryAddress(copy.address)
         if (!this.#known.has(name)) this.#known.set(name, { ...copy, name })
       }

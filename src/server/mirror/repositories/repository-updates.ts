@@ -83,11 +83,11 @@ export class RepositoryUpdater {
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, `BUCKET_*`, `SHUTTING_DOWN`
    */
   async fetch(address: RepositoryAddress, request: RepositoryFetchRequest): Promise<RepositoryUpdateResult> {
-    const { copies, source } = this.#parts
+    const { gitStore, source } = this.#parts
     return await this.#update(address, async () => {
       const update = (): Promise<RepositoryUpdateResult> => source.fetch(address, request, this.#createTimeoutSignal())
       // Looking for changes is quick, and does not wait for clones of other repositories.
-      return await ((await copies.has(address)) ? this.#getHostLimit(address.host) : this.#clones).run(update)
+      return await ((await gitStore.has(address)) ? this.#getHostLimit(address.host) : this.#clones).run(update)
     })
   }
 
@@ -96,14 +96,14 @@ export class RepositoryUpdater {
    * @throws the same errors as `fetch`
    */
   async restore(address: RepositoryAddress): Promise<boolean> {
-    const { copies, space, source } = this.#parts
+    const { gitStore, space, source } = this.#parts
     if (source.restore === undefined) return false
     const restore = async (): Promise<void> => {
       await this.#clones.run(async () => source.restore?.(address, this.#createTimeoutSignal()))
       await space.measure(address)
     }
     await this.#restoring.run(formatRepositoryAddress(address), () => this.#runExclusive(address, restore)).done
-    return await copies.has(address)
+    return await gitStore.has(address)
   }
 
   /**
@@ -111,7 +111,7 @@ export class RepositoryUpdater {
    * @throws the same errors as `fetch`
    */
   async repair(address: RepositoryAddress): Promise<void> {
-    await this.#runExclusive(address, () => this.#parts.copies.delete(address))
+    await this.#runExclusive(address, () => this.#parts.gitStore.delete(address))
     if (!(await this.restore(address))) await this.fetch(address, { by: 'operator' })
   }
 
@@ -191,12 +191,12 @@ export class RepositoryUpdater {
   }
 
   #repack(address: RepositoryAddress): void {
-    const { copies, space, log } = this.#parts
+    const { gitStore, space, log } = this.#parts
     const repository = formatRepositoryAddress(address)
     this.#repacks.run(repository, async () => {
       try {
         await space.use(address, () =>
-          this.#repackLimit.run(() => copies.runMaintenance(address, this.#createTimeoutSignal())),
+          this.#repackLimit.run(() => gitStore.runMaintenance(address, this.#createTimeoutSignal())),
         )
       } catch (error) {
         if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')

@@ -6,15 +6,15 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
  * @throws MirrorError `STORAGE_*`, `BUCKET_*`
  */
 export async function readIfRepositoryCached<T>(
-  { copies, space, sources, updates, isAllowed }: RepositoryParts,
+  { gitStore, space, sources, updates, isAllowed }: RepositoryParts,
   address: RepositoryAddress,
   read: () => Promise<T>,
 ): Promise<T | undefined> {
   if (!isAllowed(address)) return undefined
   return await space.use(address, async () => {
     // The last import may have gone to another replica.
-    if (sources.isSealed(address.host) || !(await copies.has(address))) await updates.restore(address)
-    return (await copies.has(address)) ? await read() : undefined
+    if (sources.isSealed(address.host) || !(await gitStore.has(address))) await updates.restore(address)
+    return (await gitStore.has(address)) ? await read() : undefined
   })
 }
 
@@ -24,8 +24,8 @@ export async function readCachedRefs(
   address: RepositoryAddress,
   signal: AbortSignal,
 ): Promise<Map<string, string>> {
-  const { copies } = parts
-  const read = () => Promise.all([copies.commits(address, signal), copies.head(address, signal)])
+  const { gitStore } = parts
+  const read = () => Promise.all([gitStore.commits(address, signal), gitStore.head(address, signal)])
   const [commits = [], head] = (await readIfRepositoryCached(parts, address, read)) ?? []
   const refs = new Map<string, string>()
   // Tags come last, and win as they do in git.

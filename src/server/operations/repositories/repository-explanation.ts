@@ -40,13 +40,13 @@ export async function explainRepository(
 }
 
 async function explainCopy(
-  { space, copies, tags, sources }: RepositoryParts,
+  { space, gitStore, tags, sources }: RepositoryParts,
   address: RepositoryAddress,
   ref: string | undefined,
 ): Promise<ExplainFinding[]> {
   const isSealed = sources.isSealed(address.host)
   const copy = await space.find(address)
-  if (copy === undefined || !(await copies.has(address)))
+  if (copy === undefined || !(await gitStore.has(address)))
     return [
       isSealed && sources.canFetch(address.host)
         ? NOT_AT_REPLICA
@@ -61,7 +61,7 @@ async function explainCopy(
     at: new Date(copy.changedAt).toISOString(),
   }
   if (ref === undefined) return [cached]
-  const found = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
+  const found = await gitStore.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
   if (found === undefined)
     return [cached, { about: 'ref', verdict: 'missing', text: 'No such tag, branch or commit is cached.' }]
   const limit = found.isInClone ? '' : ' A clone does not have this ref, so a module source cannot use it.'

@@ -56,11 +56,11 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     findOutage: withResolvedAddress(findOutage, { isLookup: true }),
     findExportedRefs: findExportedRefs.bind(undefined, parts),
     readRefs: withResolvedAddress(readCachedRefs),
-    findCachedCommit: withResolvedAddress(({ copies }, address, ref: string | undefined, signal: AbortSignal) =>
-      readIfRepositoryCached(parts, address, () => copies.resolve(address, ref, signal)),
+    findCachedCommit: withResolvedAddress(({ gitStore }, address, ref: string | undefined, signal: AbortSignal) =>
+      readIfRepositoryCached(parts, address, () => gitStore.resolve(address, ref, signal)),
     ),
-    diff: withResolvedAddress(({ copies }, address, commits: readonly [string, string], signal: AbortSignal) =>
-      copies.diff(address, commits, signal),
+    diff: withResolvedAddress(({ gitStore }, address, commits: readonly [string, string], signal: AbortSignal) =>
+      gitStore.diff(address, commits, signal),
     ),
     findCommit: withResolvedAddress(resolveRefToCommit),
     openFiles: withResolvedAddress(openCommitConfigFiles),
@@ -98,13 +98,13 @@ async function findOutage(
 }
 
 /** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */
-async function warmRepository({ copies, updates }: RepositoryParts, address: RepositoryAddress): Promise<JobOutcome> {
+async function warmRepository({ gitStore, updates }: RepositoryParts, address: RepositoryAddress): Promise<JobOutcome> {
   try {
     return (await updates.fetch(address, { by: 'operator' })).isChanged ? 'done' : 'held'
   } catch (error) {
     const isOutage =
       isMirrorError(error) && (error.is('NOT_CACHED', 'MODULE_NOT_FOUND') || error.code.startsWith('UPSTREAM_'))
-    if (isOutage && (await copies.has(address))) return 'held'
+    if (isOutage && (await gitStore.has(address))) return 'held'
     throw error
   }
 }

@@ -10,14 +10,14 @@ import { repositoryNotFoundError } from './repository-listing.ts'
  *   `accept` is not set, or the same errors as `RepositoryUpdater.fetch`
  */
 export async function refreshRepository(
-  { copies, tags, source, updates, caseResolver, sources }: RepositoryParts,
+  { gitStore, tags, source, updates, caseResolver, sources }: RepositoryParts,
   { address: text, version: tag }: Omit<RefreshRequest, 'accept'>,
   { accept }: { accept: boolean },
 ): Promise<RefreshResult> {
   const address = await caseResolver.resolve(parseRepositoryName(text))
   const name = formatRepositoryAddress(address)
   const before = await tags.read(address)
-  const isKnown = before.size > 0 || (await copies.has(address)) || (await source.isShared?.(address))
+  const isKnown = before.size > 0 || (await gitStore.has(address)) || (await source.isShared?.(address))
   if (!isKnown) throw repositoryNotFoundError(address)
   if (sources.isSealed(address.host))
     throw new MirrorError('NOT_CACHED', `this mirror is sealed: import ${name} to update it`, { item: name })

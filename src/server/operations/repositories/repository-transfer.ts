@@ -25,12 +25,12 @@ export async function findExportedRefs(
   copy: RepositoryToExport,
   signal: AbortSignal,
 ): Promise<RepositoryToExport['pinned']> {
-  const { copies, updates } = parts
+  const { gitStore, updates } = parts
   const { name, address, pinned } = copy
   if (pinned === undefined) return undefined
   const { set, own, all } = pinned
   const commits = all.map(({ commit }) => commit)
-  const findPresent = () => copies.findCommits(address, commits, signal)
+  const findPresent = () => gitStore.findCommits(address, commits, signal)
   // Git fails if the copy is missing or badly damaged.
   let present = await findPresent().catch(() => new Set<string>())
   // An update looks for the commits at the origin and in the bucket.
@@ -48,11 +48,11 @@ export async function findExportedRefs(
 
 /** Fetches a copy again if it was damaged or evicted. */
 async function restoreCopy(parts: RepositoryParts, copy: RepositoryToExport, signal: AbortSignal): Promise<void> {
-  const { copies, updates } = parts
+  const { gitStore, updates } = parts
   const { name, address } = copy
   if (copy.isNewerInBucket) await updates.restore(address)
-  if (!(await copies.has(address))) await updates.join(address).done
-  if (await copies.isIntact(address, { signal })) return
+  if (!(await gitStore.has(address))) await updates.join(address).done
+  if (await gitStore.isIntact(address, { signal })) return
   const { outcome, reason } = await verifyRepository(parts, copy, { repair: true, signal })
   if (outcome !== 'done')
     throw new MirrorError('STORAGE_FAILED', `${name} cannot be exported: ${reason}`, { operation: 'export' })
@@ -72,7 +72,7 @@ export async function exportRepository(
   return await parts.space.use(copy.address, async () => {
     await restoreCopy(parts, copy, signal)
     // A repair can lose pinned commits.
-    return await parts.copies.export(copy.address, signal, await findExportedRefs(parts, copy, signal))
+    return await parts.gitStore.export(copy.address, signal, await findExportedRefs(parts, copy, signal))
   })
 }
 

@@ -20,11 +20,11 @@ export interface VerifyRepositoryOptions extends RepositoryIntegrityCheckOptions
  * @throws the reason of the signal
  */
 export async function verifyRepository(
-  { copies, space, source, updates, sources, log }: RepositoryParts,
+  { gitStore, space, source, updates, sources, log }: RepositoryParts,
   { name, address, bytes }: NamedRepositoryCopy,
   { repair, observer, ...check }: VerifyRepositoryOptions,
 ): Promise<JobItemResult> {
-  const isIntact = await space.use(address, () => copies.isIntact(address, check))
+  const isIntact = await space.use(address, () => gitStore.isIntact(address, check))
   // It may have been evicted or purged since it was listed.
   if ((await space.find(address)) === undefined) return { outcome: 'done' }
   observer?.scrubbed({ bytes, result: isIntact ? 'good' : 'damaged' })

@@ -214,9 +214,9 @@ async function findDenial(
   const matching = all.filter((version) => satisfiesConstraint(version, mayBeMissing ? allowed : constraint))
   const sample = matching.length === 0 && allowed === undefined ? lowestPossibleVersion(constraint) : undefined
   const denials = [...(await filter.evaluateVersions(item, sample ? [sample] : matching))]
-    .map(([version, objections]) => ({
+    .map(([version, violations]) => ({
       item: { ...item, version },
-      violations: objections.filter(isViolationEnforced),
+      violations: violations.filter(isViolationEnforced),
       isSample: version === sample,
     }))
     .filter(({ violations }) => violations.length > 0)
@@ -249,7 +249,7 @@ async function checkPackage(
       throw new MirrorError('NOT_CACHED', message, { item: formatItemName({ ...id, kind: 'provider' }) })
   }
   if (locked.length === 0) return
-  const hashes = await providers.hashArchive((await providers.getArchive(view, id, { call: context })).value)
+  const hashes = await providers.hashArchive((await providers.getArchive(view, id, { context })).value)
   if (hashes.some((hash) => locked.includes(hash))) return
   const reason = `${name} for ${platform} matches no hash in ${LOCK_FILE_NAME}`
   const message = `${reason}. If that file was written on another platform, run "terramirror lock --platform ${platform}" and commit the result.`

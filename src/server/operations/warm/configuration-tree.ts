@@ -38,24 +38,31 @@ export async function readWarmConfigurations(
   ): Promise<RequirementScan> => {
     const optional = isGuess || tree.files.isOptional?.(path) === true
     const reading = startRequirementScan({ client, defaultOrigin, optional, isExtra, signal })
-    const { needs } = reading
+    const { requirements } = reading
     if (roots.length === 1 || path === '') addLockedProviders(locked, tree, reading)
     if ((await tree.files.list(path)) !== undefined) await scanRootRequirements({ tree, path }, reading)
-    else needs.problems.push({ file: path || '.', line: 1, optional, kind: 'syntax', reason: 'this root has no files' })
+    else
+      requirements.problems.push({
+        file: path || '.',
+        line: 1,
+        optional,
+        kind: 'syntax',
+        reason: 'this root has no files',
+      })
     if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
     return reading
   }
   // A first pass looks for signs of which client is used. They may be in any local module.
   const first = new Map<string, RequirementScan>()
   for (const root of roots) first.set(root, await read(root, defaultClient, false))
-  const elsewhere = new Set([...first.values()].flatMap(({ needs }) => [...needs.clients]))
+  const elsewhere = new Set([...first.values()].flatMap(({ requirements }) => [...requirements.clients]))
   const parents = await findIncludeOnlyDirectories(tree, [...first.values()])
   const trees: ModuleCallTree[] = []
   for (const [root, reading] of first) {
     const isTerragrunt = (await tree.files.list(root))?.some((name) =>
       getTerraformFileKind(name)?.startsWith('terragrunt'),
     )
-    const detected = BOTH_CLIENTS.filter((client) => reading.needs.clients.has(client))
+    const detected = BOTH_CLIENTS.filter((client) => reading.requirements.clients.has(client))
     // Terragrunt runs whichever client is installed.
     const guessed = new Set([defaultClient, ...(isTerragrunt && elsewhere.size === 0 ? BOTH_CLIENTS : elsewhere)])
     const clients = named.length > 0 ? named : detected.length > 0 ? detected : [...guessed]
@@ -93,19 +100,23 @@ function buildSourceTree({ configuration, checkout }: WarmJobRequest): SourceTre
 }
 
 /** Terraform finds nothing in such a directory, so the user has probably named the wrong client. */
-async function reportTofuOnly(tree: SourceTree, root: string, { needs, optional }: RequirementScan): Promise<void> {
-  for (const directory of new Set([root, ...needs.called])) {
+async function reportTofuOnly(
+  tree: SourceTree,
+  root: string,
+  { requirements, optional }: RequirementScan,
+): Promise<void> {
+  for (const directory of new Set([root, ...requirements.called])) {
     const names = (await tree.files.list(directory)) ?? []
     const [name] = selectFilesForClient(names, 'module', 'tofu')
     if (name === undefined || selectFilesForClient(names, 'module', 'terraform').length > 0) continue
     const reason = 'its directory has only .tofu files, which Terraform does not read; warm it with --for tofu'
-    needs.problems.push({ file: joinSourcePath(directory, name), line: 1, optional, kind: 'unknown', reason })
+    requirements.problems.push({ file: joinSourcePath(directory, name), line: 1, optional, kind: 'unknown', reason })
   }
 }
 
 /** A root with a syntax error cannot be initialized, and the request has no other root. */
 function rejectSyntaxErrors(trees: readonly ModuleCallTree[]): void {
-  const problems = trees.flatMap(({ reading }) => reading.needs.problems)
+  const problems = trees.flatMap(({ reading }) => reading.requirements.problems)
   const problem = problems.find(({ kind, optional }) => kind === 'syntax' && !optional)
   if (problem === undefined) return
   const { file, line, reason } = problem

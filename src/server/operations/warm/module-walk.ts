@@ -102,7 +102,7 @@ export class ModuleCallWalker {
       if ('module' in tree)
         return [{ ...caller, target: tree.module, origin: NO_SOURCE_LOCATION, follow: scanModuleRequirements }]
       this.#failInvalid(tree)
-      return this.#collectRequirements(tree.reading.needs, caller)
+      return this.#collectRequirements(tree.reading.requirements, caller)
     })
     while (steps.length > 0) {
       const next: Step[][] = []
@@ -117,7 +117,7 @@ export class ModuleCallWalker {
    * evaluated in their `.tf` and `.tofu` files fail too, because scripts rely on the exit code before they export.
    */
   #failInvalid({ root, reading }: Extract<ModuleCallTree, { root: string }>): void {
-    for (const problem of reading.needs.problems) {
+    for (const problem of reading.requirements.problems) {
       const { kind, optional, directory = root, file, line } = problem
       if (optional || (kind === 'unknown' && getTerraformFileKind(posix.basename(file)) !== 'module')) continue
       const item = directory.startsWith('..') ? directory : `./${directory}`
@@ -227,7 +227,7 @@ export class ModuleCallWalker {
 
   async #read(step: Step, directory: SourceDirectory): Promise<Step[]> {
     const requirements = new InitRequirements()
-    await step.follow(directory, { ...step.reading, needs: requirements, optional: step.origin.optional })
+    await step.follow(directory, { ...step.reading, requirements, optional: step.origin.optional })
     return this.#collectRequirements(requirements, asCaller(step))
   }
 

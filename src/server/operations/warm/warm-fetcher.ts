@@ -150,7 +150,7 @@ export class WarmFetcher implements WarmStrategy {
     const { providers, view } = this.#parts
     await runOrRecordFailure(this, name, async () => {
       const { value, outcome } = await providers.getArchive(view, id, {
-        call: createCancelableContext(this.signal),
+        context: createCancelableContext(this.signal),
         publish: true,
         onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
       })

@@ -35,7 +35,7 @@ export interface BlobUploadOptions {
 export interface BucketBlobStoreParts {
   readonly bucket: Bucket
   readonly deletions: BucketDeletionCoordinator
-  readonly waits: BucketRetryPolicy
+  readonly retryPolicy: BucketRetryPolicy
   /** The blobs of this replica. */
   readonly blobs: BlobStore
   /** A larger object counts as absent. */
@@ -177,21 +177,21 @@ export class BucketBlobStore {
     objects: readonly T[],
     findNeeded: () => Promise<ReadonlySet<T>>,
   ): Promise<ReadonlySet<string>> {
-    const { bucket, deletions, waits } = this.#parts
+    const { bucket, deletions, retryPolicy } = this.#parts
     const decide = async (): Promise<string[]> => {
       const needed = await findNeeded()
       const chosen = objects.filter((object) => !needed.has(object))
       for (const spare of [...needed].filter(isSpareBlobCopy)) {
         const main = blobObjectName(spare.digest)
         const isRedundant = async () => !(await deletions.read()).has(main) && (await bucket.stat(main)) !== undefined
-        if (await waits.retryUntilOutageTimeout(isRedundant)) chosen.push(spare)
+        if (await retryPolicy.retryUntilOutageTimeout(isRedundant)) chosen.push(spare)
       }
       return chosen.map(({ name }) => name)
     }
     const names = objects.map(({ name }) => name)
     const deleted = new Set(await deletions.delete(names, decide))
     const digests = new Set(objects.flatMap(({ name, digest }) => (deleted.has(name) ? digest : [])))
-    if (digests.size > 0) await waits.retryUntilOutageTimeout(() => this.#restore(digests))
+    if (digests.size > 0) await retryPolicy.retryUntilOutageTimeout(() => this.#restore(digests))
     return deleted
   }
 

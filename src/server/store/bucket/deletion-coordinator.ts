@@ -19,7 +19,7 @@ const AnnouncementsSchema = z.record(z.string(), z.object({ at: z.number(), name
 export interface BucketDeletionCoordinatorParts {
   readonly bucket: Bucket
   readonly records: SignedRecordStore
-  readonly waits: BucketRetryPolicy
+  readonly retryPolicy: BucketRetryPolicy
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -48,17 +48,17 @@ export class BucketDeletionCoordinator {
    * Returns the deleted names. Waits for a bucket that is down.
    */
   async delete(names: readonly string[], decide: () => Promise<readonly string[]>): Promise<readonly string[]> {
-    const { bucket, waits, shutdown: signal, log } = this.#parts
+    const { bucket, retryPolicy, shutdown: signal, log } = this.#parts
     if (names.length === 0) return []
     const id = randomUUID()
-    await waits.retryUntilOutageTimeout(() => this.#write(id, names))
+    await retryPolicy.retryUntilOutageTimeout(() => this.#write(id, names))
     const inFlight = new Set<string>()
     try {
       const chosen = await decide()
       await forEachConcurrently(chosen, { concurrency: CONCURRENCY, signal }, async (name) => {
         inFlight.add(name)
         let requests = 0
-        const { isRepeated } = await waits.retryUntilOutageTimeout(() => {
+        const { isRepeated } = await retryPolicy.retryUntilOutageTimeout(() => {
           requests++
           return bucket.delete(name)
         })

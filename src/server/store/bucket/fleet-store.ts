@@ -30,7 +30,7 @@ export interface FleetTiming {
 }
 
 /** The store disposes of the bucket. */
-export interface FleetStoreParts extends Omit<BucketBlobStoreParts, 'deletions' | 'waits'> {
+export interface FleetStoreParts extends Omit<BucketBlobStoreParts, 'deletions' | 'retryPolicy'> {
   readonly keys: FleetKeyring
   readonly timing: FleetTiming
   /** The records of this replica alone. */
@@ -53,7 +53,7 @@ export class FleetStore implements AsyncDisposable {
   readonly blobs: BucketBlobStore
   readonly leases: FetchLeaseCoordinator
   readonly changes: FleetChangeFeed
-  readonly waits: BucketRetryPolicy
+  readonly retryPolicy: BucketRetryPolicy
   readonly #parts: FleetStoreParts
   readonly #loops: Promise<void>[] = []
   #probe: Promise<void> | undefined
@@ -78,9 +78,15 @@ export class FleetStore implements AsyncDisposable {
     this.changes = new FleetChangeFeed(this.records, state, () =>
       this.#assertUsable().then(() => claimBucketForFleet(bucket, keys)),
     )
-    this.waits = new BucketRetryPolicy({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
-    this.deletions = new BucketDeletionCoordinator({ bucket, records: this.records, waits: this.waits, shutdown, log })
-    this.blobs = new BucketBlobStore({ ...parts, deletions: this.deletions, waits: this.waits })
+    this.retryPolicy = new BucketRetryPolicy({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
+    this.deletions = new BucketDeletionCoordinator({
+      bucket,
+      records: this.records,
+      retryPolicy: this.retryPolicy,
+      shutdown,
+      log,
+    })
+    this.blobs = new BucketBlobStore({ ...parts, deletions: this.deletions, retryPolicy: this.retryPolicy })
   }
 
   /**
@@ -90,7 +96,7 @@ export class FleetStore implements AsyncDisposable {
    */
   async join(): Promise<void> {
     try {
-      await this.waits.withIdleTimeout(JOIN_MS, () => this.#assertUsable().then(() => this.changes.create()))
+      await this.retryPolicy.withIdleTimeout(JOIN_MS, () => this.#assertUsable().then(() => this.changes.create()))
     } catch (err) {
       if (!isMirrorError(err) || !err.is('BUCKET_UNAVAILABLE')) throw err
       this.#parts.log.warn({ err }, 'starting without the bucket')
@@ -124,14 +130,14 @@ export class FleetStore implements AsyncDisposable {
   async signAgain(signal: AbortSignal): Promise<void> {
     if (!this.keys.isRotating) return
     await forEachConcurrently(await this.records.list([]), { concurrency: 8, signal }, ({ key }) =>
-      this.waits.retryUntilOutageTimeout(() => this.records.signAgain(key), signal),
+      this.retryPolicy.retryUntilOutageTimeout(() => this.records.signAgain(key), signal),
     )
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await awaitUnlessAborted(this.leases.releaseAll(), AbortSignal.timeout(RELEASE_MS)).catch(() => undefined)
     this.bucket[Symbol.dispose]()
-    await Promise.all([...this.#loops, this.waits.idle()])
+    await Promise.all([...this.#loops, this.retryPolicy.idle()])
   }
 
   #assertUsable(): Promise<void> {

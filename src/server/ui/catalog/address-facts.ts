@@ -17,17 +17,21 @@ import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './ca
 
 /** The top of the page of an address: its name and facts beside the snippet to paste. */
 export function renderAddressHeader(
-  visit: CatalogPageContext,
+  context: CatalogPageContext,
   cached: CatalogEntry,
   parts: { kind: CatalogKind; facts: Readonly<Record<string, HtmlContent>>; snippet: CodeBlock; note: string },
 ): HtmlMarkup {
   const { kind, snippet, note } = parts
-  const facts = { ...parts.facts, Origin: cached.origin, 'Last used': formatRelativeTime(cached.lastUsedAt, visit.now) }
+  const facts = {
+    ...parts.facts,
+    Origin: cached.origin,
+    'Last used': formatRelativeTime(cached.lastUsedAt, context.now),
+  }
   return html`<div class="subject">
-<div><p class="up"><a href="${buildCatalogUrl(visit, kind)}">${CATALOG_SECTIONS[kind].title}</a></p>
+<div><p class="up"><a href="${buildCatalogUrl(context, kind)}">${CATALOG_SECTIONS[kind].title}</a></p>
 <h1>${renderBreakableName(cached.path)}</h1>
 <dl class="facts">${Object.entries(facts).map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl></div>
-<div>${renderCodeBlock(snippet)}<p class="note">It comes from this mirror once <a href="${visit.site.root}">your client is set up</a>${note}.</p></div>
+<div>${renderCodeBlock(snippet)}<p class="note">It comes from this mirror once <a href="${context.site.root}">your client is set up</a>${note}.</p></div>
 </div>`
 }
 

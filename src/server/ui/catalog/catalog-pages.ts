@@ -27,21 +27,21 @@ const ADDRESS_PAGES = {
 }
 
 /** Renders `/browse/KIND`, and `/browse/KIND/ADDRESS`. An error becomes a page too. */
-export async function renderCatalogPage(visit: CatalogPageContext): Promise<HtmlPage> {
-  const [name = 'providers', ...segments] = visit.url.pathname.split('/').filter(Boolean).slice(1)
+export async function renderCatalogPage(context: CatalogPageContext): Promise<HtmlPage> {
+  const [name = 'providers', ...segments] = context.url.pathname.split('/').filter(Boolean).slice(1)
   const kind = CATALOG_KINDS.find((each) => CATALOG_SECTIONS[each].path === name)
   const { label, title } = CATALOG_SECTIONS[kind ?? 'provider']
   const page = (main: HtmlMarkup, ownTitle: string = title) =>
-    renderPublicPage(visit.site, label, { title: ownTitle, main })
+    renderPublicPage(context.site, label, { title: ownTitle, main })
   try {
-    if (kind === undefined) return { ...page(notCached(visit, 'provider'), 'Not found'), status: 404 }
-    if (segments.length === 0) return page(await renderCatalogListPage(visit, kind))
-    const found = await visit.catalog.find(visit.viewer, kind, parseAddress(kind, segments))
+    if (kind === undefined) return { ...page(notCached(context, 'provider'), 'Not found'), status: 404 }
+    if (segments.length === 0) return page(await renderCatalogListPage(context, kind))
+    const found = await context.catalog.find(context.viewer, kind, parseAddress(kind, segments))
     if (found === 'counting') return page(html`${renderPageHeading(title)}${CACHE_LOADING_NOTICE}`)
-    if (found === undefined) return { ...page(notCached(visit, kind), 'Not found'), status: 404 }
-    return page(await ADDRESS_PAGES[kind](visit, found), found.path)
+    if (found === undefined) return { ...page(notCached(context, kind), 'Not found'), status: 404 }
+    return page(await ADDRESS_PAGES[kind](context, found), found.path)
   } catch (error) {
-    const problem = visit.report(error)
+    const problem = context.report(error)
     return { ...page(html`${renderPageHeading(title)}${renderErrorNotice(problem)}`), status: problem.status }
   }
 }
@@ -58,11 +58,11 @@ function parseAddress(kind: CatalogKind, [host = '', ...path]: readonly string[]
 }
 
 /** The same page for what is not cached and for what the visitor may not see. */
-function notCached(visit: CatalogPageContext, kind: CatalogKind): HtmlMarkup {
+function notCached(context: CatalogPageContext, kind: CatalogKind): HtmlMarkup {
   const advice =
-    visit.site.mode === 'sealed'
-      ? `This mirror is sealed. ${getSealedMirrorAdvice(visit)}`
+    context.site.mode === 'sealed'
+      ? `This mirror is sealed. ${getSealedMirrorAdvice(context)}`
       : 'You may still be able to use it: the mirror fetches what it serves on first use.'
   return html`${renderPageHeading(`This ${kind} is not listed here`, advice)}
-<p><a class="button" href="${buildCatalogUrl(visit, kind)}">Show all ${CATALOG_SECTIONS[kind].path}</a></p>`
+<p><a class="button" href="${buildCatalogUrl(context, kind)}">Show all ${CATALOG_SECTIONS[kind].path}</a></p>`
 }

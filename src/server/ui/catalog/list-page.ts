@@ -44,8 +44,8 @@ export function readCatalogQuery({ searchParams }: URL): Pick<CatalogQuery, 'q' 
 }
 
 /** The cached addresses of one kind, last used first, with a search form. */
-export async function renderCatalogListPage(visit: CatalogPageContext, kind: CatalogKind): Promise<HtmlMarkup> {
-  const { catalog, viewer, url, now } = visit
+export async function renderCatalogListPage(context: CatalogPageContext, kind: CatalogKind): Promise<HtmlMarkup> {
+  const { catalog, viewer, url, now } = context
   const { title, path } = CATALOG_SECTIONS[kind]
   const hasPackages = kind === 'provider' || kind === 'program'
   const query = readCatalogQuery(url)
@@ -62,7 +62,7 @@ export async function renderCatalogListPage(visit: CatalogPageContext, kind: Cat
     {
       title: 'Name',
       cell: (row) =>
-        html`<a href="${buildCatalogUrl(visit, kind, row.address)}">${renderBreakableName(row.path)}</a> <small>${row.origin}</small>`,
+        html`<a href="${buildCatalogUrl(context, kind, row.address)}">${renderBreakableName(row.path)}</a> <small>${row.origin}</small>`,
     },
     kind !== 'repository' && NEWEST_VERSION_COLUMN,
     hasPackages && { title: 'Platforms', cell: platforms },
@@ -77,17 +77,17 @@ export async function renderCatalogListPage(visit: CatalogPageContext, kind: Cat
   const summary =
     page.total === undefined ? 'Last used first' : `${formatCountWithNoun(page.total, kind)}, last used first`
   const lead =
-    visit.site.mode === 'sealed'
-      ? `This mirror is sealed: it serves ${describeSealedMirrorScope(visit.site)}.`
-      : `These are cached${visit.site.hasInHouse && visit.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
-  return html`${renderPageHeading(title, lead)}${page.isIncomplete && visit.listsAll && INCOMPLETE_LISTING_NOTICE}
+    context.site.mode === 'sealed'
+      ? `This mirror is sealed: it serves ${describeSealedMirrorScope(context.site)}.`
+      : `These are cached${context.site.hasInHouse && context.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
+  return html`${renderPageHeading(title, lead)}${page.isIncomplete && context.listsAll && INCOMPLETE_LISTING_NOTICE}
 <form class="search" role="search">
 <input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${hasPackages ? 'Name, version or platform' : kind === 'module' ? 'Name or version' : 'Name'}">
 ${renderOriginSelect(page, query.origin)}
 <button class="primary">Search</button>
 </form>
-${page.rows.length === 0 ? nothingFound(visit, kind, page) : html`${list}${renderPager(url, summary, page)}`}
-${!visit.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${visit.site.root}docs/operations.md#catalog-and-manual">Operators can change this.</a></p>`}`
+${page.rows.length === 0 ? nothingFound(context, kind, page) : html`${list}${renderPager(url, summary, page)}`}
+${!context.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${context.site.root}docs/operations.md#catalog-and-manual">Operators can change this.</a></p>`}`
 }
 
 /** The newest cached version, and how many there are. */
@@ -112,16 +112,16 @@ function platforms({ items }: CatalogEntry): HtmlMarkup {
   return html`<span class="platforms">${all.slice(0, MAX_SHOWN_PLATFORMS).map((name) => html`<code>${name}</code> `)}</span>${more > 0 && html`<small>and ${more} more</small>`}`
 }
 
-function nothingFound(visit: CatalogPageContext, kind: CatalogKind, { suggestion }: CatalogPage): HtmlMarkup {
-  const { q, origin, cursor } = readCatalogQuery(visit.url)
+function nothingFound(context: CatalogPageContext, kind: CatalogKind, { suggestion }: CatalogPage): HtmlMarkup {
+  const { q, origin, cursor } = readCatalogQuery(context.url)
   const advice =
-    visit.site.mode === 'sealed'
-      ? html`<p class="soft">${getSealedMirrorAdvice(visit)}</p>`
-      : html`<p class="soft">Once <a href="${visit.site.root}">your client is set up</a>, the mirror fetches a ${kind} during <code>${kind === 'program' ? 'terramirror install' : 'terraform init'}</code>.</p>`
+    context.site.mode === 'sealed'
+      ? html`<p class="soft">${getSealedMirrorAdvice(context)}</p>`
+      : html`<p class="soft">Once <a href="${context.site.root}">your client is set up</a>, the mirror fetches a ${kind} during <code>${kind === 'program' ? 'terramirror install' : 'terraform init'}</code>.</p>`
   if (q + origin + cursor === '') return renderEmptyState(`No ${kind} is listed yet`, advice)
   return renderEmptyState(
     q === '' ? `No cached ${kind} matches` : `No cached ${kind} matches “${q}”`,
-    html`${suggestion && html`<p>Did you mean <a href="${buildCatalogUrl(visit, kind, suggestion.address)}">${suggestion.path}</a>?</p>`}${advice}
-<p><a class="button" href="${buildCatalogUrl(visit, kind)}">Show all ${CATALOG_SECTIONS[kind].path}</a></p>`,
+    html`${suggestion && html`<p>Did you mean <a href="${buildCatalogUrl(context, kind, suggestion.address)}">${suggestion.path}</a>?</p>`}${advice}
+<p><a class="button" href="${buildCatalogUrl(context, kind)}">Show all ${CATALOG_SECTIONS[kind].path}</a></p>`,
   )
 }

@@ -33,14 +33,14 @@ const MAX_PROBLEMS = 10
 type ModuleOutput = ModuleDocs['outputs'][number]
 
 /** A module: its snippet and versions, and the inputs, outputs, dependencies and README of one version. */
-export async function renderModulePage(visit: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
-  const { catalog, viewer } = visit
-  const { version, constraint, source } = selectVersionFromUrl(visit, cached)
+export async function renderModulePage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
+  const { catalog, viewer } = context
+  const { version, constraint, source } = selectVersionFromUrl(context, cached)
   const versions = await catalog.details.versions(viewer.filter, cached)
   const [details] = await catalog.details.rows('module', cached.address, version)
   const { docs, failure } = await catalog.details.moduleDocs(cached, version).then(
     (docs) => ({ docs, failure: undefined }),
-    (error: unknown) => ({ docs: undefined, failure: renderErrorNotice(visit.report(error)) }),
+    (error: unknown) => ({ docs: undefined, failure: renderErrorNotice(context.report(error)) }),
   )
   const readme = docs?.readme
     ? html`<div class="prose">${await renderReadme(docs.readme)}</div>`
@@ -52,9 +52,9 @@ export async function renderModulePage(visit: CatalogPageContext, cached: Catalo
     Cached: renderCachedVersionCount(cached, versions),
     ...(docs?.readme && { Documentation: html`<a href="#readme">README</a>` }),
   }
-  const { rows, footer } = paginateCatalogVersions(visit, versions)
+  const { rows, footer } = paginateCatalogVersions(context, versions)
   const versionTable = renderHtmlTable('Versions, newest first', rows, [
-    { title: 'Version', cell: (row) => renderVersionLink(visit, row) },
+    { title: 'Version', cell: (row) => renderVersionLink(context, row) },
     {
       title: 'Cached since',
       cell: (row) =>
@@ -64,15 +64,15 @@ export async function renderModulePage(visit: CatalogPageContext, cached: Catalo
     },
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && formatSizeForPage(item.size) },
   ])
-  return html`${renderAddressHeader(visit, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
-${calls && renderSection('Dependencies', `Version ${version}`, await dependencies(visit, calls))}
+  return html`${renderAddressHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
+${calls && renderSection('Dependencies', `Version ${version}`, await dependencies(context, calls))}
 ${renderSection('Versions', '', html`${versionTable}${footer}`)}
 ${docs && documentation(docs, version)}
 ${renderSection('README', `Version ${version}`, failure ?? readme)}`
 }
 
 async function dependencies(
-  visit: CatalogPageContext,
+  context: CatalogPageContext,
   calls: DeepReadonly<CachedModuleDependencies>,
 ): Promise<HtmlMarkup> {
   const wanted = [
@@ -82,8 +82,8 @@ async function dependencies(
   if (wanted.length === 0) return html`<p class="soft">It needs no providers and no registry modules.</p>`
   const rows = []
   for (const call of wanted.slice(0, MAX_DEPENDENCIES)) {
-    const found = await visit.catalog.find(visit.viewer, call.kind, call.source)
-    rows.push({ ...call, link: typeof found === 'object' && buildCatalogUrl(visit, call.kind, found.address) })
+    const found = await context.catalog.find(context.viewer, call.kind, call.source)
+    rows.push({ ...call, link: typeof found === 'object' && buildCatalogUrl(context, call.kind, found.address) })
   }
   const list = renderHtmlTable('Providers and modules that it calls', rows, [
     {

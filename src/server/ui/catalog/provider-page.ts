@@ -26,14 +26,14 @@ import type { CatalogPageContext } from './catalog-page-context.ts'
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 
 /** Shows a provider or program: its snippet, signer, cached versions by platform, and the packages of one version. */
-export async function renderProviderPage(visit: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
-  const { catalog, viewer } = visit
-  const { version, constraint, source } = selectVersionFromUrl(visit, cached)
+export async function renderProviderPage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
+  const { catalog, viewer } = context
+  const { version, constraint, source } = selectVersionFromUrl(context, cached)
   const versions = await catalog.details.versions(viewer.filter, cached)
   // An in-house version may fail verification, which must not hide the other versions.
   const { packages, failure } = await catalog.details.packages(cached, version).then(
     (packages) => ({ packages, failure: undefined }),
-    (error: unknown) => ({ packages: [], failure: renderErrorNotice(visit.report(error)) }),
+    (error: unknown) => ({ packages: [], failure: renderErrorNotice(context.report(error)) }),
   )
   const code = `terraform {
   required_providers {
@@ -58,13 +58,13 @@ export async function renderProviderPage(visit: CatalogPageContext, cached: Cata
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },
     { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
   ])
-  return html`${renderAddressHeader(visit, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
+  return html`${renderAddressHeader(context, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
 ${renderSection('Packages', `Version ${version}`, failure ?? packageTable)}
-${renderSection('Versions', legend, matrix(visit, cached, versions))}`
+${renderSection('Versions', legend, matrix(context, cached, versions))}`
 }
 
-function matrix(visit: CatalogPageContext, cached: CatalogEntry, versions: readonly CatalogVersion[]): HtmlMarkup {
-  const { rows, footer } = paginateCatalogVersions(visit, versions)
+function matrix(context: CatalogPageContext, cached: CatalogEntry, versions: readonly CatalogVersion[]): HtmlMarkup {
+  const { rows, footer } = paginateCatalogVersions(context, versions)
   const used = new Set(cached.items.map(getCatalogItemPlatform))
   const chosen = [...new Set([...USUAL_PLATFORMS.filter((each) => used.has(each)), ...used, ...USUAL_PLATFORMS])]
   const platforms = chosen.slice(0, USUAL_PLATFORMS.length)
@@ -74,7 +74,7 @@ function matrix(visit: CatalogPageContext, cached: CatalogEntry, versions: reado
     const item = items.find((each) => getCatalogItemPlatform(each) === platform)
     if (item !== undefined && isCatalogItemCached(item)) return renderStatusBadge('good', word('Cached'))
     // Many lists name no platforms.
-    const isUnknown = published.length === 0 && items.every(isCatalogItemCached) && visit.site.mode !== 'sealed'
+    const isUnknown = published.length === 0 && items.every(isCatalogItemCached) && context.site.mode !== 'sealed'
     const isAvailable = item !== undefined || published.includes(platform) || isUnknown
     return isAvailable ? renderStatusBadge('open', word('Available')) : renderStatusBadge('none', word('Not available'))
   }
@@ -89,7 +89,9 @@ ${platforms.map((platform) => html`<td class="cell" data-label="${platform}">${c
 <thead><tr><th scope="col">Version</th>${hasDates && html`<th scope="col">Released</th>`}<th scope="col">First cached</th><th scope="col" class="number">Size</th>
 ${platforms.map((platform) => html`<th scope="col" class="cell">${platform.split('_')[0]}_<wbr>${platform.split('_')[1]}</th>`)}</tr></thead>
 <tbody>${rows.map(
-    (row) => html`<tr class="${row.items.length === 0 && 'later'}"><th scope="row">${renderVersionLink(visit, row)}</th>
+    (
+      row,
+    ) => html`<tr class="${row.items.length === 0 && 'later'}"><th scope="row">${renderVersionLink(context, row)}</th>
 ${hasDates && html`<td data-label="Released">${row.publishedAt === undefined ? '–' : formatDate(row.publishedAt)}</td>`}${cells(row)}</tr>`,
   )}</tbody></table>${footer}`
 }

@@ -8,8 +8,8 @@ import { renderAddressHeader, toTerraformIdentifier } from './address-facts.ts'
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
 /** A git repository: its snippet, and its release tags. */
-export async function renderRepositoryPage(visit: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
-  const { catalog, url } = visit
+export async function renderRepositoryPage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
+  const { catalog, url } = context
   const tags = [...(await catalog.details.releaseTags(cached.address))]
     .map(([ref, commit]) => ({ tag: ref.replace('refs/tags/', ''), commit }))
     .sort((a, b) => b.tag.localeCompare(a.tag, 'en', { numeric: true }))
@@ -31,6 +31,6 @@ export async function renderRepositoryPage(visit: CatalogPageContext, cached: Ca
     tags.length === 0
       ? html`<p class="soft">No release tag is known. Use a branch or a commit as <code>ref</code>.</p>`
       : html`${list}${renderPager(url, formatCountWithNoun(tags.length, 'tag'), page)}`
-  return html`${renderAddressHeader(visit, cached, { kind: 'repository', facts, snippet: { caption: 'main.tf', code }, note: ' for git' })}
+  return html`${renderAddressHeader(context, cached, { kind: 'repository', facts, snippet: { caption: 'main.tf', code }, note: ' for git' })}
 ${renderSection('Release tags', 'Each tag stays at the commit where the mirror first saw it.', content)}`
 }

@@ -23,8 +23,8 @@ const EXPIRES_SOON_MS = 30 * UNITS_MS.day
 type Policy = NonNullable<AccessRules['global']>
 
 /** The rules of the global policy and of each named one, and whom they apply to. */
-export async function renderPoliciesPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { global, named, auth } = visit.operations.accessRules.read()
+export async function renderPoliciesPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { global, named, auth } = context.operations.accessRules.read()
   const sections = [...named].map(([name, policy], index) => {
     const id = policyId(name)
     // Names may differ only in case, or equal the ID of another element, so `section` would not do.
@@ -33,7 +33,7 @@ export async function renderPoliciesPage(visit: ConsolePageContext): Promise<Con
   })
   const none = html`<p class="soft">No global policy is configured.</p>`
   return accessPage(
-    visit,
+    context,
     'Policies',
     'A client can use an item only if both the global policy and its named policy allow it.',
     html`${renderSection('Global policy', '', global ? ruleList(global, 'All clients') : none)}${sections}`,
@@ -41,8 +41,8 @@ export async function renderPoliciesPage(visit: ConsolePageContext): Promise<Con
 }
 
 /** The OIDC tokens that the mirror accepts. */
-export async function renderIdentitiesPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const identities = visit.operations.accessRules.read().auth?.identities ?? []
+export async function renderIdentitiesPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const identities = context.operations.accessRules.read().auth?.identities ?? []
   const list = renderHtmlTable('Identities, in the order in which they are tried', identities, [
     {
       title: 'Name',
@@ -66,12 +66,12 @@ export async function renderIdentitiesPage(visit: ConsolePageContext): Promise<C
     html`<p class="soft">Add them to <code>auth.identities</code>, so that CI jobs and people need no static token.</p>`,
   )
   const lead = 'The OIDC tokens that the mirror accepts. The first identity that matches decides.'
-  return accessPage(visit, 'Identities', lead, identities.length === 0 ? empty : list)
+  return accessPage(context, 'Identities', lead, identities.length === 0 ? empty : list)
 }
 
 /** The static tokens of clients and operators, with their expiry. */
-export async function renderTokensPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { auth } = visit.operations.accessRules.read()
+export async function renderTokensPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { auth } = context.operations.accessRules.read()
   const clients = auth?.tokens ?? []
   const clientList = renderHtmlTable('Tokens of clients', clients, [
     {
@@ -80,12 +80,12 @@ export async function renderTokensPage(visit: ConsolePageContext): Promise<Conso
       cell: ({ name, inPath }) => html`${name} ${inPath && html`<small>also accepted in URLs</small>`}`,
     },
     { title: 'Policy', cell: ({ policy }) => policyLink(policy) },
-    ...validityColumns(visit.now),
+    ...validityColumns(context.now),
   ])
-  const operatorList = renderHtmlTable('Tokens of operators', visit.operators.describe(), [
+  const operatorList = renderHtmlTable('Tokens of operators', context.operators.describe(), [
     { title: 'Name', style: 'what', cell: ({ name }) => name },
     { title: 'Role', cell: describeRole },
-    ...validityColumns(visit.now),
+    ...validityColumns(context.now),
   ])
   const anonymous =
     auth === undefined
@@ -94,7 +94,7 @@ export async function renderTokensPage(visit: ConsolePageContext): Promise<Conso
         ? 'Clients without credentials are denied.'
         : html`Clients without credentials get the policy ${policyLink(auth.anonymous)}.`
   return accessPage(
-    visit,
+    context,
     'Tokens',
     'Who holds a static token, and for how long. Neither tokens nor their hashes are shown.',
     html`${renderSection('Clients', '', html`${clients.length === 0 ? html`<p class="soft">No client has a token.</p>` : clientList}<p class="note">${anonymous}</p>`)}

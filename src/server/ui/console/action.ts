@@ -9,10 +9,10 @@ export interface ConsoleAction {
   /** The action in the audit log. */
   readonly auditName: string
   /** Shows what `run` would do. */
-  readonly preview?: (visit: ConsolePageContext, form: URLSearchParams) => Promise<ConsolePage>
+  readonly preview?: (context: ConsolePageContext, form: URLSearchParams) => Promise<ConsolePage>
   /** Sets `change.target` for the audit log, then acts. Returns the result, or the URL of the page that shows it. */
   readonly run: (
-    visit: ConsolePageContext,
+    context: ConsolePageContext,
     form: URLSearchParams,
     change: AuditedChange,
   ) => Promise<ConsolePage | string>
@@ -35,14 +35,14 @@ export interface ConfirmationPageOptions {
 
 /** The page that says what an action would do, and requests confirmation. */
 export function renderConfirmationPage(
-  visit: ConsolePageContext,
+  context: ConsolePageContext,
   { title, effects, options, action, fields, button, isDangerous, back }: ConfirmationPageOptions,
 ): ConsolePage {
   const content = html`${[...fields].map(([name, value]) => html`<input type="hidden" name="${name}" value="${value}">`)}
 <h1>${title}</h1>${bullets(effects)}${options}
 <p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} <a href="${back}">Cancel</a></p>
 ${button && html`<p><small>This is recorded in the audit log.</small></p>`}`
-  return { title, main: html`<div class="confirm">${renderPostForm(visit, action, content)}</div>` }
+  return { title, main: html`<div class="confirm">${renderPostForm(context, action, content)}</div>` }
 }
 
 /** The page that says what an action did. */

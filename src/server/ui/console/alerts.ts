@@ -28,19 +28,19 @@ export type OverviewPageData = DeepReadonly<{
 
 /** Lists what needs attention, failures first. A full cache is normal, unless it makes downloads fail. */
 export async function findConsoleAlerts(
-  visit: ConsolePageContext,
+  context: ConsolePageContext,
   { statistics, origins, rejections, jobs }: OverviewPageData,
 ): Promise<ConsoleAlert[]> {
   const { reload, accessWarnings = [] } = statistics
-  const recent = rejections.filter(({ lastAt }) => visit.now - lastAt < RECENT_MS)
+  const recent = rejections.filter(({ lastAt }) => context.now - lastAt < RECENT_MS)
   const alerts = [
     ...checkRejectedReload(reload),
     ...origins.flatMap(checkOriginHealth),
     ...origins.flatMap(checkSigningKey),
     ...checkStorage(recent),
     ...checkPendingRestart(reload),
-    ...(await checkVerificationFailures(visit, recent)),
-    ...checkLatestJobs(jobs, visit.now),
+    ...(await checkVerificationFailures(context, recent)),
+    ...checkLatestJobs(jobs, context.now),
     ...accessWarnings.map(toAccessRuleAlert),
   ]
   return alerts.sort((a, b) => Number(b.severity === 'bad') - Number(a.severity === 'bad'))
@@ -78,7 +78,7 @@ function checkPendingRestart(reload: DeepReadonly<MirrorStatistics['reload']>): 
 }
 
 async function checkVerificationFailures(
-  visit: ConsolePageContext,
+  context: ConsolePageContext,
   rejections: DeepReadonly<RejectedRequestSummary[]>,
 ): Promise<ConsoleAlert[]> {
   const failures = rejections.filter(({ code }) => (VERIFICATION_ERROR_CODES as readonly string[]).includes(code))
@@ -86,10 +86,10 @@ async function checkVerificationFailures(
   const alerts: ConsoleAlert[] = []
   for (const [item, { code, lastAt }] of latestByItem) {
     const isChanged = code === 'RELEASE_CHANGED'
-    if (isChanged && (await isReplaced(visit, item, lastAt))) continue
+    if (isChanged && (await isReplaced(context, item, lastAt))) continue
     alerts.push({
       severity: isChanged ? 'warn' : 'bad',
-      title: `${stripDefaultOrigin(visit, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
+      title: `${stripDefaultOrigin(context, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
       text: isChanged
         ? 'Clients still get the first copy. Ask the publisher why it changed.'
         : 'Clients did not get it. Ask the publisher to fix the release.',
@@ -121,8 +121,8 @@ function toAccessRuleAlert(text: string): ConsoleAlert {
 }
 
 /** True if an operator has purged the first copy or accepted the new files since the change was noticed. */
-async function isReplaced(visit: ConsolePageContext, item: string, noticedAt: number): Promise<boolean> {
-  const subject = await readConsoleItemFromForm(visit, new URLSearchParams({ q: item })).catch(() => undefined)
+async function isReplaced(context: ConsolePageContext, item: string, noticedAt: number): Promise<boolean> {
+  const subject = await readConsoleItemFromForm(context, new URLSearchParams({ q: item })).catch(() => undefined)
   return (
     subject?.kind !== 'repository' &&
     subject?.cached.items.filter(isCatalogItemCached).every(({ cachedAt }) => cachedAt >= noticedAt) === true

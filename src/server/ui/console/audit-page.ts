@@ -30,10 +30,10 @@ const RESULTS = {
 } as const
 
 /** Who changed or exported what. */
-export async function renderAuditPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { url, audit, operations } = visit
+export async function renderAuditPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { url, audit, operations } = context
   const getParam = (name: string) => url.searchParams.get(name)?.trim() || undefined
-  const list = await renderOrErrorNotice(visit, async () => {
+  const list = await renderOrErrorNotice(context, async () => {
     const filters = Filters.safeParse(
       Object.fromEntries(Object.keys(Filters.shape).map((name) => [name, getParam(name)])),
     )

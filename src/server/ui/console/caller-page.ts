@@ -20,23 +20,23 @@ const MAX_ROWS = 50
 const PRECISION_MS = 60_000
 
 /** The recent requests of one project, person, token, identity or IP address. */
-export async function renderCallerPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { activity } = visit.operations
-  const name = visit.url.searchParams.get('name') ?? ''
+export async function renderCallerPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { activity } = context.operations
+  const name = context.url.searchParams.get('name') ?? ''
   const history = await activity.read()
   const rejections = history.rejections.filter(isBy(name))
-  const requests = renderRecentRequests(visit, history, name)
+  const requests = renderRecentRequests(context, history, name)
   const why = activity.recordsCallers
     ? 'Its requests may have been dropped from the history.'
     : CALLERS_NOT_RECORDED_NOTICE
   const main = html`${renderPageHeading(name, 'The latest request of this caller for each item.')}
-${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(visit, rejections, { isDetailed: true }))}
+${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
 ${requests || (rejections.length === 0 && renderEmptyState('No request is recorded', html`<p class="soft">${why}</p>`))}`
   return { title: name, tab: 'Usage', main }
 }
 
 /** A section with the version lists and versions that a caller got. False if there are none. */
-export function renderRecentRequests(visit: ConsolePageContext, history: ActivityRecord, name: string): HtmlContent {
+export function renderRecentRequests(context: ConsolePageContext, history: ActivityRecord, name: string): HtmlContent {
   const [fetches, lists] = [history.fetches.filter(isBy(name)), new Set(history.lists.filter(isBy(name)))]
   const rows = sortByLatestRequest([...fetches, ...lists])
   if (rows.length === 0) return false
@@ -45,7 +45,7 @@ export function renderRecentRequests(visit: ConsolePageContext, history: Activit
     lists.has(row) && !fetchesOf.get(toCallerAddressKey(row))?.some(({ lastAt }) => lastAt >= row.lastAt - PRECISION_MS)
   const shown = rows.slice(0, MAX_ROWS)
   const list = renderHtmlTable('Served requests, the most recent first', shown, [
-    { title: 'Item', cell: ({ item }) => renderItemLink(visit, item) },
+    { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
     {
       title: 'Request',
       cell: (row) =>
@@ -54,7 +54,7 @@ export function renderRecentRequests(visit: ConsolePageContext, history: Activit
           : 'Fetch',
     },
     { title: 'Caller', cell: ({ caller, project }) => renderCallerLink(project === name ? caller : project || caller) },
-    { title: 'When', style: 'short', cell: ({ lastAt }) => formatDayAndTime(lastAt, visit.now) },
+    { title: 'When', style: 'short', cell: ({ lastAt }) => formatDayAndTime(lastAt, context.now) },
   ])
   const content = html`${list}
 ${shown.some(isUnused) && html`<p class="note">If no fetch followed a version list, the client either had the version already, or did not find it in the list. Search for the address and the version that the job needs, to see whether a policy hides that version or the mirror lacks it. For a caller with a named policy, use <code>terramirror explain --policy</code>.</p>`}

@@ -38,7 +38,7 @@ import { dismissWantedEntryAction, renderWantedListPage } from './wanted-page.ts
 import { warmCacheAction } from './warm-form.ts'
 
 const MAX_SIGN_IN_BYTES = 8_192
-const PAGES: Readonly<Record<string, (visit: ConsolePageContext) => Promise<ConsolePage>>> = {
+const PAGES: Readonly<Record<string, (context: ConsolePageContext) => Promise<ConsolePage>>> = {
   '': renderOverviewPage,
   items: renderItemListPage,
   item: renderItemPage,
@@ -107,9 +107,9 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   })
   const limit = limitRequestBodies()
   for (const [name, render] of Object.entries(PAGES))
-    app.get(`/console/${name}`, async (context) => show(context, await render(visitOf(context))))
+    app.get(`/console/${name}`, async (context) => show(context, await render(getPageContext(context))))
   app.get('/console/usage-csv', async (context) =>
-    sendUncachedBody(context, await buildUsageCsv(visitOf(context)), {
+    sendUncachedBody(context, await buildUsageCsv(getPageContext(context)), {
       'Content-Type': 'text/csv; charset=utf-8; header=present',
       'Content-Disposition': 'attachment; filename="terramirror-usage.csv"',
     }),
@@ -143,9 +143,9 @@ function addAction(
 ): void {
   const { preview, run, auditName } = action
   const requireWriteRole = (context: Context<ConsoleEnv>): ConsolePageContext => {
-    const visit = visitOf(context)
-    if (hasWriteRole(visit)) return visit
-    const message = `${visit.operator.name} has the role ${visit.operator.role}, and this needs the role write (${describeRoleSetting(visit.operator)})`
+    const pageContext = getPageContext(context)
+    if (hasWriteRole(pageContext)) return pageContext
+    const message = `${pageContext.operator.name} has the role ${pageContext.operator.role}, and this needs the role write (${describeRoleSetting(pageContext.operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   if (preview !== undefined) {
@@ -184,7 +184,7 @@ async function signInWithToken(context: Context<ConsoleEnv>, signIn: ConsoleSign
 async function readForm(context: Context<ConsoleEnv>): Promise<URLSearchParams> {
   assertSameOrigin(context.env.incoming)
   const form = new URLSearchParams(await context.req.text())
-  if (equalsInConstantTime(form.get('csrf') ?? '', visitOf(context).csrfToken)) return form
+  if (equalsInConstantTime(form.get('csrf') ?? '', getPageContext(context).csrfToken)) return form
   throw createInvalidRequestError(['the form belongs to another session; reload the page and try again'])
 }
 
@@ -196,7 +196,7 @@ function assertSameOrigin({ headers }: IncomingMessage): void {
   throw createInvalidRequestError(['Origin: the form was not sent from this console'])
 }
 
-function visitOf(context: Context<ConsoleEnv>): ConsolePageContext {
+function getPageContext(context: Context<ConsoleEnv>): ConsolePageContext {
   recordMatchedRoute(context)
   const { visit } = context.var
   if (visit === undefined) throw new Error('this request has no session')
@@ -204,7 +204,7 @@ function visitOf(context: Context<ConsoleEnv>): ConsolePageContext {
 }
 
 function show(context: Context<ConsoleEnv>, page: ConsolePage): Response {
-  return send(context, renderConsolePage(visitOf(context), page))
+  return send(context, renderConsolePage(getPageContext(context), page))
 }
 
 function send(context: Context<ConsoleEnv>, page: HtmlPage): Response {

@@ -53,16 +53,16 @@ const NO_HISTORY: ActivityRecord = { hours: [], rejections: [], fetches: [], lis
 const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
 @supports selector(:has(*)){body:has(#range-day:checked) [data-range=month],body:has(#range-month:checked) [data-range=day]{display:none}}`
 
-export function renderConsolePage(visit: ConsolePageContext, { title, tab, main }: ConsolePage): HtmlPage {
-  const { operator, operations, version } = visit
+export function renderConsolePage(context: ConsolePageContext, { title, tab, main }: ConsolePage): HtmlPage {
+  const { operator, operations, version } = context
   const replica = operations.replica && html` This is the replica <strong>${operations.replica}</strong>.`
   return renderPageLayout({
     title: `${title} · Terramirror console`,
     header: html`${renderBrandLink('./', 'console')}${renderMainNavigation(TABS, tab)}
 <form class="search end" role="search" aria-label="Search the console" action="search"><input type="search" name="q" required aria-label="Request ID, project, caller or item" placeholder="Request ID, project or item"><button>Find</button></form>`,
     main,
-    footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(visit) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
-${renderPostForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
+    footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(context) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
+${renderPostForm(context, 'sign-out', html`<button>Sign out</button>`)}`,
     style: STYLE,
     script: LIVE_SCRIPT,
     allows: ['forms', 'fetch'],
@@ -111,9 +111,9 @@ export function stripDefaultOrigin({ defaultOrigin }: ConsolePageContext, name: 
 }
 
 /** A link to the page of an address or version. Other text, such as a step of a job, stays text. */
-export function renderItemLink(visit: ConsolePageContext, name: string): HtmlContent {
+export function renderItemLink(context: ConsolePageContext, name: string): HtmlContent {
   if (!/^\S+\/\S+\//.test(name)) return name
-  return html`<a href="${buildConsoleUrl('item', { q: name.split(' ', 2).join(' ') })}">${renderBreakableName(stripDefaultOrigin(visit, name))}</a>`
+  return html`<a href="${buildConsoleUrl('item', { q: name.split(' ', 2).join(' ') })}">${renderBreakableName(stripDefaultOrigin(context, name))}</a>`
 }
 
 /** A link to the page of a project, person, token, identity or IP address. */

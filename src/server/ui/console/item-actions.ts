@@ -20,11 +20,11 @@ const MAX_PIN_SETS = 500
 
 interface ItemAction {
   readonly describe: (
-    visit: ConsolePageContext,
+    context: ConsolePageContext,
     subject: ConsoleItem,
   ) => Promise<Pick<ConfirmationPageOptions, 'effects' | 'options' | 'button' | 'isDangerous'>>
   readonly run: (
-    visit: ConsolePageContext,
+    context: ConsolePageContext,
     subject: ConsoleItem,
     form: URLSearchParams,
   ) => Promise<ConsolePage | string>
@@ -65,9 +65,11 @@ const refresh: ItemAction = {
       button: 'Refresh',
     }
   },
-  async run(visit, { address, version, name }, form) {
+  async run(context, { address, version, name }, form) {
     const request = { address, ...(version && { version }) }
-    const { outcome, added, changes } = await visit.operations.refresh.refresh(request, { accept: form.has('accept') })
+    const { outcome, added, changes } = await context.operations.refresh.refresh(request, {
+      accept: form.has('accept'),
+    })
     const outcomeMessages = {
       unchanged: 'Nothing has changed.',
       grown: 'The origin has new versions or platforms.',
@@ -80,7 +82,7 @@ const refresh: ItemAction = {
       ...changes.map(({ filename }) => `Changed: ${filename}`),
     ]
     return renderActionResultPage(
-      `Refreshed ${stripDefaultOrigin(visit, name)}`,
+      `Refreshed ${stripDefaultOrigin(context, name)}`,
       effects,
       buildConsoleUrl('item', { q: name }),
     )
@@ -96,14 +98,14 @@ const pin: ItemAction = {
     options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
     button: 'Pin',
   }),
-  async run(visit, { name }, form) {
-    const { pins } = visit.operations
+  async run(context, { name }, form) {
+    const { pins } = context.operations
     const set = PinSetName.safeParse(form.get('set')).data
     if (set === undefined)
       throw createInvalidRequestError(['set: expected lowercase letters, digits, dots, dashes and underscores'])
     await pins.edit(set, (items) => [...items, name])
     return renderActionResultPage(
-      `Pinned ${stripDefaultOrigin(visit, name)}`,
+      `Pinned ${stripDefaultOrigin(context, name)}`,
       [`It is in the set “${set}”.`],
       buildConsoleUrl('item', { q: name }),
     )
@@ -111,8 +113,8 @@ const pin: ItemAction = {
 }
 
 const unpin: ItemAction = {
-  async describe(visit, { name }) {
-    const sets = await findPinSetsContaining(visit, name)
+  async describe(context, { name }) {
+    const sets = await findPinSetsContaining(context, name)
     if (sets.length === 0)
       return {
         effects: ['No pin set lists exactly this item. Change the set that covers it with “terramirror pin”.'],
@@ -126,15 +128,15 @@ const unpin: ItemAction = {
       button: 'Unpin',
     }
   },
-  async run(visit, { name }) {
-    const { pins } = visit.operations
-    const sets = await findPinSetsContaining(visit, name)
+  async run(context, { name }) {
+    const { pins } = context.operations
+    const sets = await findPinSetsContaining(context, name)
     for (const set of sets) {
       if (set.items.length === 1) await pins.delete(set.name)
       else await pins.edit(set.name, (items) => items.filter((item) => item !== name))
     }
     return renderActionResultPage(
-      `Unpinned ${stripDefaultOrigin(visit, name)}`,
+      `Unpinned ${stripDefaultOrigin(context, name)}`,
       [`It was removed from ${formatCountWithNoun(sets.length, 'set')}.`],
       buildConsoleUrl('item', { q: name }),
     )
@@ -167,8 +169,8 @@ const purge: ItemAction = {
       isDangerous: true,
     }
   },
-  async run(visit, { kind, address, version, name }, form) {
-    const { repositories, purge } = visit.operations
+  async run(context, { kind, address, version, name }, form) {
+    const { repositories, purge } = context.operations
     const options = { forget: form.has('forget') }
     const { removed, pinned, bytes } = await (kind === 'repository'
       ? repositories.purge(parseRepositoryName(address), options)
@@ -178,7 +180,7 @@ const purge: ItemAction = {
       pinned.length > 0 && `Kept ${formatCountWithNoun(pinned.length, 'pinned archive')}.`,
     ]
     return renderActionResultPage(
-      `Purged ${stripDefaultOrigin(visit, name)}`,
+      `Purged ${stripDefaultOrigin(context, name)}`,
       effects,
       buildConsoleUrl('item', { q: name }),
     )
@@ -191,22 +193,22 @@ export const CONSOLE_ITEM_ACTIONS = Object.fromEntries(
     action,
     {
       auditName: action,
-      async preview(visit, form) {
-        const subject = await readConsoleItemFromForm(visit, form)
-        const title = `${action[0]?.toUpperCase()}${action.slice(1)} ${stripDefaultOrigin(visit, subject.name)}?`
+      async preview(context, form) {
+        const subject = await readConsoleItemFromForm(context, form)
+        const title = `${action[0]?.toUpperCase()}${action.slice(1)} ${stripDefaultOrigin(context, subject.name)}?`
         const back = buildConsoleUrl('item', { q: subject.name })
-        return renderConfirmationPage(visit, {
-          ...(await describe(visit, subject)),
+        return renderConfirmationPage(context, {
+          ...(await describe(context, subject)),
           title,
           action,
           fields: [['q', subject.name]],
           back,
         })
       },
-      async run(visit, form, change) {
-        const subject = await readConsoleItemFromForm(visit, form)
+      async run(context, form, change) {
+        const subject = await readConsoleItemFromForm(context, form)
         change.target = subject.name
-        return await run(visit, subject, form)
+        return await run(context, subject, form)
       },
     },
   ]),

@@ -41,12 +41,12 @@ import { CALLERS_NOT_RECORDED_NOTICE, renderFetchHistoryTable, renderUsageCaveat
 const MAX_CALLERS = 20
 
 /** Shows whether and why clients can use an item, who requested it, and what operators can do with it. */
-export async function renderItemPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { operations, url } = visit
-  const subject = await readConsoleItemFromForm(visit, url.searchParams)
+export async function renderItemPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { operations, url } = context
+  const subject = await readConsoleItemFromForm(context, url.searchParams)
   const { address, version, name, cached } = subject
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
-  const { history, failure } = await readActivityHistory(visit)
+  const { history, failure } = await readActivityHistory(context)
   const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
   const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[getHighestSeverity(findings)]
   const title = [cached.path, version].join(' ').trim()
@@ -56,11 +56,11 @@ export async function renderItemPage(visit: ConsolePageContext): Promise<Console
   const main = html`<div class="head"><div><p class="up">${up}</p><h1>${renderBreakableName(title)}</h1>
 <p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessage(summary.replace(name, 'It')))}</p></div></div>
 ${renderSection('Why', `In the order that the mirror checks them${where}`, renderExplanationSteps(findings))}
-${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${formatSizeForPage(cached.size)}`, archives(visit, subject))}
-${failure ?? callers(visit, subject, history)}
-${await renderOrErrorNotice(visit, () => renderPolicyEditSection(visit, subject))}
-${hasWriteRole(visit) && renderSection('Actions', 'Each action shows a preview first.', actions(visit, subject))}`
-  return { title: stripDefaultOrigin(visit, name), tab: 'Items', main }
+${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${formatSizeForPage(cached.size)}`, archives(context, subject))}
+${failure ?? callers(context, subject, history)}
+${await renderOrErrorNotice(context, () => renderPolicyEditSection(context, subject))}
+${hasWriteRole(context) && renderSection('Actions', 'Each action shows a preview first.', actions(context, subject))}`
+  return { title: stripDefaultOrigin(context, name), tab: 'Items', main }
 }
 
 /** An explanation forgets a failed verification soon, and the item would then look as if nobody had requested it. */
@@ -84,8 +84,8 @@ function isAbout({ name }: ConsoleItem, { item }: { item: string }): boolean {
   return `${item} `.toLowerCase().startsWith(`${name} `.toLowerCase())
 }
 
-function callers(visit: ConsolePageContext, subject: ConsoleItem, history: ActivityRecord): HtmlMarkup {
-  const { activity } = visit.operations
+function callers(context: ConsolePageContext, subject: ConsoleItem, history: ActivityRecord): HtmlMarkup {
+  const { activity } = context.operations
   const { address, version } = subject
   const rejections = history.rejections.filter((each) => isAbout(subject, each))
   // A module's version need not be a valid constraint.
@@ -95,8 +95,8 @@ function callers(visit: ConsolePageContext, subject: ConsoleItem, history: Activ
     fetches.length > MAX_CALLERS &&
     html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
   const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : CALLERS_NOT_RECORDED_NOTICE}</p>`
-  return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(visit, rejections, { isDetailed: true }))}
-${renderSection('Last fetched by', '', html`${fetches.length === 0 ? none : renderFetchHistoryTable(visit, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && renderUsageCaveats(visit, all.coverage)}`)}`
+  return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
+${renderSection('Last fetched by', '', html`${fetches.length === 0 ? none : renderFetchHistoryTable(context, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && renderUsageCaveats(context, all.coverage)}`)}`
 }
 
 function actions({ catalog }: ConsolePageContext, { name, cached }: ConsoleItem): HtmlMarkup {

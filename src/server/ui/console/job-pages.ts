@@ -31,8 +31,8 @@ const NAMES = { warm: 'Warm the cache', verify: 'Verify the cache' }
 const JOBS_PER_PAGE = 20
 
 /** Running and finished jobs, and the form that starts one. */
-export async function renderJobListPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { operations, url, now } = visit
+export async function renderJobListPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { operations, url, now } = context
   const { items, next } = await operations.jobs.list({ ...readPageCursor(url), limit: JOBS_PER_PAGE })
   const link = ({ id, kind }: DeepReadonly<Job>) => html`<a href="${buildConsoleUrl('job', { id })}">${NAMES[kind]}</a>`
   const running = items
@@ -49,16 +49,16 @@ export async function renderJobListPage(visit: ConsolePageContext): Promise<Cons
     { title: 'Finished', style: 'short', cell: ({ finishedAt }) => finishedAt && formatDayAndTime(finishedAt, now) },
     { title: 'Took', style: 'number', cell: (job) => job.startedAt && formatDuration(elapsedMs(job, now)) },
   ])
-  const main = html`${renderPageHeading('Jobs', undefined, hasWriteRole(visit) && html`<a class="button" href="#text">Warm the cache</a>`)}
+  const main = html`${renderPageHeading('Jobs', undefined, hasWriteRole(context) && html`<a class="button" href="#text">Warm the cache</a>`)}
 <div data-live="jobs">${running.length > 0 && renderSection('Running', formatCountWithNoun(running.length, 'job'), running)}
 ${renderSection('Finished', '', html`${finished.length === 0 ? html`<p class="soft">No job has finished yet.</p>` : list}${renderForwardOnlyPager(url, next)}`)}</div>
-${hasWriteRole(visit) && renderSection('Warm the cache', 'Fetches packages before anyone needs them.', renderWarmForm(visit))}`
+${hasWriteRole(context) && renderSection('Warm the cache', 'Fetches packages before anyone needs them.', renderWarmForm(context))}`
   return { title: 'Jobs', tab: 'Jobs', main }
 }
 
 /** One job: its progress, what it did not cover, and its items. */
-export async function renderJobPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { operations, url, now } = visit
+export async function renderJobPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { operations, url, now } = context
   const job = await operations.jobs.get(jobIdIn(url.searchParams))
   const outcome = JobItemOutcome.safeParse(url.searchParams.get('outcome')).data
   const { items, next } = await operations.jobs.items(job.id, {
@@ -67,7 +67,7 @@ export async function renderJobPage(visit: ConsolePageContext): Promise<ConsoleP
     ...(outcome && { outcome }),
   })
   const cancel = renderPostForm(
-    visit,
+    context,
     'cancel',
     html`<input type="hidden" name="id" value="${job.id}"><button>Cancel job</button>`,
   )
@@ -97,7 +97,7 @@ export async function renderJobPage(visit: ConsolePageContext): Promise<ConsoleP
           ? 'In progress'
           : 'Waiting'
   const list = renderHtmlTable('Items of this job', items, [
-    { title: 'Item', cell: ({ item }) => renderItemLink(visit, item) },
+    { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
     {
       title: 'Result',
       cell: (item) =>
@@ -110,7 +110,7 @@ export async function renderJobPage(visit: ConsolePageContext): Promise<ConsoleP
     },
   ])
   const main = html`<div class="head"><div><p class="up"><a href="jobs">Jobs</a></p><h1>${NAMES[job.kind]}</h1><p class="soft">Started: ${formatDayAndTime(job.createdAt, now)}</p></div>
-<div data-live="cancel">${isRunning(job) && hasWriteRole(visit) && cancel}</div></div>
+<div data-live="cancel">${isRunning(job) && hasWriteRole(context) && cancel}</div></div>
 <div data-live="progress">${isRunning(job) ? renderSection(job.state === 'queued' ? 'Queued' : 'Running', '', progress(job, now)) : renderSection('Result', '', html`<p>${result(job)}</p>`)}
 ${notCovered(job)}</div>
 <div data-live="items">${renderSection('Items', '', html`<nav class="filter" aria-label="Items by result">${filters}</nav>${items.length === 0 ? html`<p class="soft">There are no such items.</p>` : list}${renderForwardOnlyPager(url, next)}`)}</div>`

@@ -20,8 +20,8 @@ const MAX_ALERTS = 8
 const BUCKET_WAIT_MS = 5_000
 
 /** What needs attention, then why requests were rejected, then traffic, disk and origins. */
-export async function renderOverviewPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { operations, now, report } = visit
+export async function renderOverviewPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { operations, now, report } = context
   const failures = new Map<string, HtmlMarkup>()
   const attempt = async <T>(part: string, work: () => T | Promise<T>): Promise<T | undefined> => {
     try {
@@ -36,10 +36,10 @@ export async function renderOverviewPage(visit: ConsolePageContext): Promise<Con
     operations.origins.list(),
     attempt('history', () => operations.activity.read()),
     attempt('jobs', () => operations.jobs.list({ limit: 20 })),
-    attempt('bucket', () => operations.fleet?.statistics(visit.signal)),
+    attempt('bucket', () => operations.fleet?.statistics(context.signal)),
   ])
   const { hours = [], rejections = [] } = activity ?? {}
-  const alerts = await findConsoleAlerts(visit, { statistics, origins, rejections, jobs: jobs?.items ?? [] })
+  const alerts = await findConsoleAlerts(context, { statistics, origins, rejections, jobs: jobs?.items ?? [] })
   for (const part of failures.keys())
     alerts.unshift({ severity: 'bad', title: `The ${part} could not be read`, text: 'This page is incomplete.' })
   const title =
@@ -56,11 +56,11 @@ export async function renderOverviewPage(visit: ConsolePageContext): Promise<Con
   const main = html`<div class="head"><div><h1 class="${level}">${renderStatusIcon(level)}${title}</h1>
 <p class="soft">${statistics.mode === 'sealed' && 'Sealed. '}Cached: ${[...new Set(counts)].join(', ')}.</p></div><p class="soft">${formatDayAndTime(now, now)}</p></div>
 ${alerts.length > 0 && renderAlerts(alerts)}${failures.get('jobs')}
-${renderSection('Rejected requests', 'The last 7 days', failures.get('history') ?? (recent.length === 0 ? html`<p class="soft">No request was rejected.</p>` : renderRejectedRequestsTable(visit, recent)))}
+${renderSection('Rejected requests', 'The last 7 days', failures.get('history') ?? (recent.length === 0 ? html`<p class="soft">No request was rejected.</p>` : renderRejectedRequestsTable(context, recent)))}
 ${activity && renderSection('Traffic', renderRadioGroup(TIME_RANGE_RADIO_GROUP), renderTrafficPlots(hours, now))}
 ${operations.fleet && renderSection('Bucket', 'Shared by all replicas', failures.get('bucket') ?? (fleet && bucket(fleet)))}
-${diskSection(visit, statistics, hours)}
-${originSection(visit, origins)}`
+${diskSection(context, statistics, hours)}
+${originSection(context, origins)}`
   return { title, tab: 'Overview', main }
 }
 

@@ -41,17 +41,17 @@ ${items.length === 0 ? empty : list}${renderForwardOnlyPager(url, next)}`
 }
 
 /** The entries of one pin set. */
-export async function renderPinSetPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { operations, url, now } = visit
+export async function renderPinSetPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { operations, url, now } = context
   const set = await operations.pins.get(url.searchParams.get('name')?.slice(0, 100) ?? '')
   const { name, items, refs = [], incomplete, held, bytes, updatedAt } = set
   const page = paginateRows(items, url, (item) => item)
   const entries = renderHtmlTable('Entries of this pin set', page.rows, [
-    { title: 'Item', cell: (item) => renderItemLink(visit, item) },
+    { title: 'Item', cell: (item) => renderItemLink(context, item) },
     { title: 'Covers', cell: describeScope },
   ])
   const commits = renderHtmlTable('Git refs of this pin set', refs, [
-    { title: 'Repository', cell: ({ repository }) => renderItemLink(visit, repository) },
+    { title: 'Repository', cell: ({ repository }) => renderItemLink(context, repository) },
     { title: 'Ref', cell: ({ ref }) => renderBreakableName(ref) },
     { title: 'Commit', cell: ({ commit }) => html`<code>${commit}</code>` },
   ])

@@ -40,7 +40,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
  * adds request IDs, and shows more rows.
  */
 export function renderRejectedRequestsTable(
-  visit: ConsolePageContext,
+  context: ConsolePageContext,
   rejections: readonly RejectedRequestSummary[],
   { isDetailed = false } = {},
 ): HtmlMarkup {
@@ -57,19 +57,19 @@ export function renderRejectedRequestsTable(
     count: group.reduce((sum, { count }) => sum + count, 0),
     callers: [...new Set(group.map(({ caller, project }) => project || caller))].filter(Boolean),
   }))
-  const page = paginateRows(rows, visit.url, keyOf, size)
+  const page = paginateRows(rows, context.url, keyOf, size)
   const list = renderHtmlTable('Rejected requests, the most recent first', page.rows, [
     {
       title: 'What',
       style: 'what',
       cell: ({ item, callers }) =>
-        html`${item === '' ? 'Access' : renderItemLink(visit, item)} <small>${callers.length > 0 && html`for ${renderCallerLinks(callers)}`}</small>`,
+        html`${item === '' ? 'Access' : renderItemLink(context, item)} <small>${callers.length > 0 && html`for ${renderCallerLinks(callers)}`}</small>`,
     },
     {
       title: 'When',
       style: 'when',
       cell: ({ lastAt, count }) =>
-        html`${formatDayAndTime(lastAt, visit.now)} <small>${formatCountWithNoun(count, 'time')}</small>`,
+        html`${formatDayAndTime(lastAt, context.now)} <small>${formatCountWithNoun(count, 'time')}</small>`,
     },
     {
       title: 'Why',
@@ -78,7 +78,7 @@ export function renderRejectedRequestsTable(
     },
     { title: 'What to do', style: 'what', cell: remedyFor },
   ])
-  return html`${list}${rows.length > size && renderPager(visit.url, formatCountWithNoun(rows.length, 'cause'), page)}`
+  return html`${list}${rows.length > size && renderPager(context.url, formatCountWithNoun(rows.length, 'cause'), page)}`
 }
 
 function remedyFor({ code, rule, token }: RejectedRequestSummary): string {

@@ -35,16 +35,16 @@ const MAX_TEXT_LENGTH = 1_000
 const MAX_ROWS = 20
 
 /** Searches for a request ID, caller or item. Reads only the history and the cache, and queries no origin. */
-export async function renderConsoleSearchPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const text = (visit.url.searchParams.get('q') ?? '').trim().slice(0, MAX_TEXT_LENGTH)
+export async function renderConsoleSearchPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const text = (context.url.searchParams.get('q') ?? '').trim().slice(0, MAX_TEXT_LENGTH)
   const lowercase = text.toLowerCase()
-  const [{ history, failure }, cached] = await Promise.all([readActivityHistory(visit), visit.catalog.addresses()])
+  const [{ history, failure }, cached] = await Promise.all([readActivityHistory(context), context.catalog.addresses()])
   const requests = sortByLatestRequest([...history.rejections, ...history.fetches, ...history.lists])
   const id = REQUEST_ID.exec(lowercase)?.[0]
   const failed = history.rejections.filter(
     ({ requestId, earlierIds = [] }) => id && [requestId, ...earlierIds].includes(id),
   )
-  if (failed.length > 0) return requestPage(visit, id ?? '', failed)
+  if (failed.length > 0) return requestPage(context, id ?? '', failed)
 
   const { name, path } = parseItemNameQuery(text)
   const known = [...new Set([...(cached ?? []), ...requests.map(({ item }) => getAddressFromItemName(item))])].filter(
@@ -56,8 +56,9 @@ export async function renderConsoleSearchPage(visit: ConsolePageContext): Promis
       (name.includes('.') && normalizeAddressForSearch(address).includes(name)))
   const addresses = known.filter(isMatch).sort((a, b) => a.length - b.length || (a < b ? -1 : 1))
   const callers = findCallers(requests, lowercase)
-  const subject = parseConsoleItemId(visit, text)
-  if (subject !== undefined && isUnambiguous(subject, text, { addresses, callers })) return await renderItemPage(visit)
+  const subject = parseConsoleItemId(context, text)
+  if (subject !== undefined && isUnambiguous(subject, text, { addresses, callers }))
+    return await renderItemPage(context)
 
   const [items, names] = [new Set(addresses), new Set(callers.map(({ name }) => name))]
   const rejections = history.rejections.filter(
@@ -69,12 +70,12 @@ export async function renderConsoleSearchPage(visit: ConsolePageContext): Promis
   )
   const [only] = callers.length === 1 ? callers : callers.filter(({ name }) => name.toLowerCase() === lowercase)
   const isEmpty = addresses.length + callers.length + rejections.length === 0
-  const main = html`${renderPageHeading('Search', html`Callers and items that match <strong>${text}</strong>. ${scopeOf(visit)}`)}${failure}
+  const main = html`${renderPageHeading('Search', html`Callers and items that match <strong>${text}</strong>. ${scopeOf(context)}`)}${failure}
 ${cached === undefined && html`<p class="note">The mirror is still reading its cache, so items may be missing.</p>`}
 ${isEmpty && (id === undefined ? nothingMatches() : unknownRequest(id))}
-${callers.length > 0 && renderSection('Callers', countOf(callers), callerTable(visit, callers))}
-${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(visit, rejections, { isDetailed: true }))}
-${only && renderRecentRequests(visit, history, only.name)}
+${callers.length > 0 && renderSection('Callers', countOf(callers), callerTable(context, callers))}
+${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
+${only && renderRecentRequests(context, history, only.name)}
 ${addresses.length > 0 && renderSection('Items', countOf(addresses), itemTable(addresses))}
 ${subject && !items.has(subject.address) && html`<p class="note">If you mean the ${subject.kind} <a href="${buildConsoleUrl('item', { q: text })}">${subject.address}</a>: it is not cached, and no request for it is recorded.</p>`}`
   return { title: `Search for ${text}`, main }
@@ -117,10 +118,10 @@ function isUnambiguous(
   return isKnown && callers.length === 0 && !others.some(alsoMatches)
 }
 
-function requestPage(visit: ConsolePageContext, id: string, failed: ActivityRecord['rejections']): ConsolePage {
+function requestPage(context: ConsolePageContext, id: string, failed: ActivityRecord['rejections']): ConsolePage {
   const isLatest = failed.every(({ requestId }) => requestId === id)
   const lead = html`<code>${id}</code> ${!isLatest && 'The same request failed again with the same code. Its latest time and message are shown.'}`
-  const main = html`${renderPageHeading('A rejected request', lead)}${renderRejectedRequestsTable(visit, failed, { isDetailed: true })}`
+  const main = html`${renderPageHeading('A rejected request', lead)}${renderRejectedRequestsTable(context, failed, { isDetailed: true })}`
   return { title: `Request ${id}`, main }
 }
 

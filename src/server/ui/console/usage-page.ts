@@ -32,11 +32,11 @@ const ALL = { limit: Number.POSITIVE_INFINITY }
 const GROUPINGS = { '': 'By caller', version: 'By version' }
 
 /** Which callers fetched which versions. */
-export async function renderUsagePage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { url, operations } = visit
+export async function renderUsagePage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { url, operations } = context
   const filters = readFilters(url)
   const group = url.searchParams.get('group') === 'version' ? 'version' : ''
-  const list = await renderOrErrorNotice(visit, async () => {
+  const list = await renderOrErrorNotice(context, async () => {
     if (!operations.activity.recordsCallers)
       return renderEmptyState('Nothing is recorded', html`<p>${CALLERS_NOT_RECORDED_NOTICE}</p>`)
     const part = group === 'version' ? ALL : { ...readPageCursor(url), limit: CATALOG_PAGE_SIZE }
@@ -44,12 +44,12 @@ export async function renderUsagePage(visit: ConsolePageContext): Promise<Consol
     if (items.length === 0)
       return renderEmptyState(
         'No recorded fetch matches',
-        html`${renderUsageCaveats(visit, coverage)}<p class="note">Name an item as <code>hashicorp/aws</code> or <code>vpc</code>, and versions as <code>5.71.0</code>, <code>4.x</code> or <code>&lt; 5</code>.</p>`,
+        html`${renderUsageCaveats(context, coverage)}<p class="note">Name an item as <code>hashicorp/aws</code> or <code>vpc</code>, and versions as <code>5.71.0</code>, <code>4.x</code> or <code>&lt; 5</code>.</p>`,
       )
-    if (group === 'version') return html`${versionTable(visit, items)}${renderUsageCaveats(visit, coverage)}`
+    if (group === 'version') return html`${versionTable(context, items)}${renderUsageCaveats(context, coverage)}`
     const first =
       'after' in part ? html`<a href="${updateQueryString(url, {})}">Back to the most recent</a>` : 'Most recent first'
-    return html`${renderFetchHistoryTable(visit, items)}${renderPager(url, first, { next })}${renderUsageCaveats(visit, coverage)}`
+    return html`${renderFetchHistoryTable(context, items)}${renderPager(url, first, { next })}${renderUsageCaveats(context, coverage)}`
   })
   const download =
     operations.activity.recordsCallers &&
@@ -96,21 +96,24 @@ export function renderUsageCaveats({ operations }: ConsolePageContext, coverage:
   return html`<p class="note">${lines.map(formatAsSentence).join(' ')}</p>`
 }
 
-export function renderFetchHistoryTable(visit: ConsolePageContext, fetches: readonly FetchHistoryEntry[]): HtmlMarkup {
+export function renderFetchHistoryTable(
+  context: ConsolePageContext,
+  fetches: readonly FetchHistoryEntry[],
+): HtmlMarkup {
   return renderHtmlTable('Fetches, the most recent first', fetches, [
-    { title: 'Item', cell: ({ item }) => renderItemLink(visit, item) },
+    { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
     {
       title: 'Last fetched by',
       cell: ({ caller, project }) =>
         html`${renderCallerLink(project ?? caller)} ${project !== null && html`<small>${caller}</small>`}`,
     },
-    { title: 'First', style: 'short', cell: ({ firstFetchedAt }) => formatDayAndTime(firstFetchedAt, visit.now) },
-    { title: 'Last', style: 'short', cell: ({ lastFetchedAt }) => formatDayAndTime(lastFetchedAt, visit.now) },
+    { title: 'First', style: 'short', cell: ({ firstFetchedAt }) => formatDayAndTime(firstFetchedAt, context.now) },
+    { title: 'Last', style: 'short', cell: ({ lastFetchedAt }) => formatDayAndTime(lastFetchedAt, context.now) },
   ])
 }
 
 /** One row for each version, by address, the newest version first. `fetches` are the most recent first. */
-function versionTable(visit: ConsolePageContext, fetches: readonly FetchHistoryEntry[]): HtmlMarkup {
+function versionTable(context: ConsolePageContext, fetches: readonly FetchHistoryEntry[]): HtmlMarkup {
   const versions = Array.from(
     Map.groupBy(fetches, ({ item }) => item),
     ([item, group]) => ({
@@ -121,19 +124,23 @@ function versionTable(visit: ConsolePageContext, fetches: readonly FetchHistoryE
       lastFetchedAt: (group[0] as FetchHistoryEntry).lastFetchedAt,
     }),
   ).sort((a, b) => a.address.localeCompare(b.address, 'en') || compareVersions(b.version, a.version))
-  const page = paginateRows(versions, visit.url, ({ item }) => item)
+  const page = paginateRows(versions, context.url, ({ item }) => item)
   const list = renderHtmlTable('Fetched versions, by address', page.rows, [
-    { title: 'Item', cell: ({ item }) => renderItemLink(visit, item) },
+    { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
     {
       title: 'Callers',
       style: 'short',
       cell: ({ address, version, callers }) =>
-        html`<a href="${buildConsoleUrl('usage', { ...readFilters(visit.url), address, version })}">${formatCountWithNoun(callers.length, 'caller')}</a>`,
+        html`<a href="${buildConsoleUrl('usage', { ...readFilters(context.url), address, version })}">${formatCountWithNoun(callers.length, 'caller')}</a>`,
     },
     { title: 'Most recent', cell: ({ callers }) => renderCallerLinks(callers) },
-    { title: 'Last fetched', style: 'short', cell: ({ lastFetchedAt }) => formatDayAndTime(lastFetchedAt, visit.now) },
+    {
+      title: 'Last fetched',
+      style: 'short',
+      cell: ({ lastFetchedAt }) => formatDayAndTime(lastFetchedAt, context.now),
+    },
   ])
-  return html`${list}${renderPager(visit.url, formatCountWithNoun(versions.length, 'version'), page)}`
+  return html`${list}${renderPager(context.url, formatCountWithNoun(versions.length, 'version'), page)}`
 }
 
 /** Empty for a repository. */

@@ -26,9 +26,9 @@ terramirror export wanted.tar --pins wanted           # there too
 terramirror import wanted.tar                         # at this mirror`
 
 /** What callers needed and the mirror does not have. */
-export async function renderWantedListPage(visit: ConsolePageContext): Promise<ConsolePage> {
-  const { operations, url, signal, now } = visit
-  const list = await renderOrErrorNotice(visit, async () => {
+export async function renderWantedListPage(context: ConsolePageContext): Promise<ConsolePage> {
+  const { operations, url, signal, now } = context
+  const list = await renderOrErrorNotice(context, async () => {
     const items = await operations.wanted.list(signal)
     if (items.length === 0)
       return renderEmptyState(
@@ -40,7 +40,7 @@ export async function renderWantedListPage(visit: ConsolePageContext): Promise<C
       { title: 'Item', cell: ({ line }) => renderBreakableName(line) },
       { title: 'Needed by', cell: ({ callers }) => callers.length > 0 && renderCallerLinks(callers) },
       { title: 'Last', style: 'short', cell: ({ lastRequestedAt }) => formatDayAndTime(lastRequestedAt, now) },
-      hasWriteRole(visit) && { title: 'Action', style: 'short', cell: ({ line }) => dismissButton(visit, line) },
+      hasWriteRole(context) && { title: 'Action', style: 'short', cell: ({ line }) => dismissButton(context, line) },
     ])}${renderPager(url, formatCountWithNoun(items.length, 'item'), page)}
 ${renderCodeBlock({ caption: 'Bring these items into an air-gapped network', code: COMMANDS })}`
   })
@@ -59,9 +59,9 @@ export const dismissWantedEntryAction: ConsoleAction = {
   },
 }
 
-function dismissButton(visit: ConsolePageContext, line: string): HtmlMarkup {
+function dismissButton(context: ConsolePageContext, line: string): HtmlMarkup {
   return renderPostForm(
-    visit,
+    context,
     'dismiss',
     html`<button name="line" value="${line}" aria-label="Dismiss ${line}">Dismiss</button>`,
   )

@@ -13,9 +13,9 @@ const MAX_PROBLEMS = 20
 const MAX_TEXT_LENGTH = 1_000_000
 
 /** The form that starts a warm job. */
-export function renderWarmForm(visit: ConsolePageContext): HtmlMarkup {
+export function renderWarmForm(context: ConsolePageContext): HtmlMarkup {
   return renderPostForm(
-    visit,
+    context,
     'warm-preview',
     html`<label for="text">Paste a lock file, a <code>.tf</code> file, or a list with one provider or module per line</label>
 <textarea id="text" name="text" rows="8" required spellcheck="false" placeholder="hashicorp/aws ~&gt; 6.0&#10;terraform-aws-modules/vpc/aws 6.5.1"></textarea>
@@ -28,16 +28,16 @@ ${PLATFORMS.map((name, index) => html`<label><input type="checkbox" name="platfo
 /** The preview is a dry run. */
 export const warmCacheAction: ConsoleAction = {
   auditName: 'warm',
-  async preview(visit, form) {
-    const { items, bytes, unknownSizes, coverage } = await visit.operations.warm.plan(
+  async preview(context, form) {
+    const { items, bytes, unknownSizes, coverage } = await context.operations.warm.plan(
       { ...readRequest(form), dryRun: true },
-      visit.signal,
+      context.signal,
     )
     const { fetch = [], held = [], ...failed } = Object.groupBy(items, ({ outcome }) => outcome)
     const problems = [
       ...Object.values(failed)
         .flat()
-        .map(({ item, reason }) => `${stripDefaultOrigin(visit, item)} cannot be fetched: ${reason}`),
+        .map(({ item, reason }) => `${stripDefaultOrigin(context, item)} cannot be fetched: ${reason}`),
       ...(coverage?.notCovered ?? [])
         .filter(({ item }) => item === undefined)
         .map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
@@ -47,10 +47,10 @@ export const warmCacheAction: ConsoleAction = {
         ? 'The sizes are not known yet.'
         : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${formatSizeForPage(bytes)}.`
     const count = formatCountWithNoun(fetch.length, 'item')
-    return renderConfirmationPage(visit, {
+    return renderConfirmationPage(context, {
       title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,
       effects: [
-        ...fetch.slice(0, MAX_PROBLEMS).map(({ item }) => `Fetches ${stripDefaultOrigin(visit, item)}.`),
+        ...fetch.slice(0, MAX_PROBLEMS).map(({ item }) => `Fetches ${stripDefaultOrigin(context, item)}.`),
         fetch.length > MAX_PROBLEMS && `Fetches ${fetch.length - MAX_PROBLEMS} more.`,
         fetch.length > 0 && size,
         held.length > 0 && `Already cached: ${formatCountWithNoun(held.length, 'item')}.`,

@@ -43,7 +43,7 @@ export async function unpackModuleTree(
     const path = join(workspace.path, 'archive')
     const spoolPath = join(workspace.path, 'spool')
     const revision = await fetchTo(path)
-    const entries = await unpackModuleInWorker({ path, spoolPath, stated: declaredFormat, limits }, signal)
+    const entries = await unpackModuleInWorker({ path, spoolPath, declaredFormat, limits }, signal)
     const layout = flattenModuleTree(entries, { limits, stripTopDirectory })
     const spool = opened.use(await open(spoolPath, 'r'))
     return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })

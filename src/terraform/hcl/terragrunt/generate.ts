@@ -81,7 +81,7 @@ export async function generateTerragruntFiles(
   ) {
     if (uncertain !== undefined && outcomes.length === MAX_OUTCOMES) {
       const reason = `${uncertain.reason}, and its conditions have more than ${MAX_OUTCOMES} outcomes`
-      scan.needs.problems.push({ ...uncertain, reason })
+      scan.requirements.problems.push({ ...uncertain, reason })
       break
     }
     const files = new Map(backend)
@@ -117,7 +117,7 @@ function generateFile(
   { what, origin, settings }: Block,
   unit: SourceDirectory,
   assumptions: ConditionAssumptions,
-  { needs }: RequirementScan,
+  { requirements }: RequirementScan,
 ): [string, GeneratedFile] | undefined {
   const names = asHclObject(settings())
   const setting = (name: string): ScopedExpression => ({ expression: { kind: 'name', name }, scope: { names } })
@@ -154,7 +154,7 @@ function generateFile(
   if (kind === 'lock' || kind === 'test') text('contents')
   if (kind !== 'module') return [path, { label, action, read: () => text('contents') }]
   const contents = new GeneratedFileContents(setting('contents'), syntax, assumptions)
-  if (contents.gap !== undefined) needs.problems.push(createUnknownValueProblem(what, origin, contents.gap))
+  if (contents.gap !== undefined) requirements.problems.push(createUnknownValueProblem(what, origin, contents.gap))
   const unknownValueProblem = () =>
     contents.unknown && createUnknownValueProblem(what, origin, contents.gap ?? contents.unknown)
   return [

@@ -61,23 +61,23 @@ export class TerragruntInitScanner {
     const fewest = Math.min(...all.map(countFaults))
     const isSeparate = all.length > 1 || this.#ignoresOwnLock()
     for (const { providers, locked, calls, problems, called } of all.filter((each) => countFaults(each) === fewest)) {
-      const { needs } = isSeparate ? forkRequirementScan(scan) : scan
-      needs.providers.push(...providers)
-      needs.locked.push(...locked)
-      needs.calls.push(...calls)
-      needs.problems.push(...problems)
+      const { requirements } = isSeparate ? forkRequirementScan(scan) : scan
+      requirements.providers.push(...providers)
+      requirements.locked.push(...locked)
+      requirements.calls.push(...calls)
+      requirements.problems.push(...problems)
       for (const path of called) {
         const relative = posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
-        if (module.tree === this.#unit.tree) needs.called.add(path)
-        if (!relative.startsWith('..')) needs.called.add(joinSourcePath(this.#unit.path, relative))
+        if (module.tree === this.#unit.tree) requirements.called.add(path)
+        if (!relative.startsWith('..')) requirements.called.add(joinSourcePath(this.#unit.path, relative))
       }
     }
   }
 
   /** Reads the unit over an empty module, so that the files that it calls are sent before its real module is known. */
   async openOwnFiles(scan: RequirementScan): Promise<void> {
-    const needs = { ...new InitRequirements(), called: scan.needs.called }
-    await this.read({ tree: new SourceTree(createInMemoryFiles(new Map())), path: '' }, { ...scan, needs })
+    const requirements = { ...new InitRequirements(), called: scan.requirements.called }
+    await this.read({ tree: new SourceTree(createInMemoryFiles(new Map())), path: '' }, { ...scan, requirements })
   }
 
   #ignoresOwnLock(): boolean {
@@ -123,32 +123,32 @@ export class TerragruntInitScanner {
       if (declared === undefined) throw new NotConstant(value.message, value.remedy ?? remedy)
       return type.read(declared)
     }
-    const { called } = scan.needs
-    const needs: InitRequirements = {
-      ...scan.needs,
+    const { called } = scan.requirements
+    const requirements: InitRequirements = {
+      ...scan.requirements,
       providers: [],
       locked: [],
       calls: [],
       problems: [],
       called: new Set(),
     }
-    await scanRootModule(copy, { ...scan, needs }, given, forced)
+    await scanRootModule(copy, { ...scan, requirements }, given, forced)
     // Generated files cannot reach the repository by a relative path, so they use an absolute one.
-    for (const { source, follow, version, ...origin } of needs.calls) {
+    for (const { source, follow, version, ...origin } of requirements.calls) {
       if (!posix.isAbsolute(source)) continue
       const relative = `./${posix.relative(unit.tree.absolute(unit.path), source)}`
       await followModuleCall(
         { from: unit, source: relative, version, origin },
-        { ...scan, needs: { ...needs, called } },
+        { ...scan, requirements: { ...requirements, called } },
         follow,
       )
     }
-    const calls = needs.calls.filter(({ source }) => !posix.isAbsolute(source))
-    const problems = needs.problems.map((problem) => {
+    const calls = requirements.calls.filter(({ source }) => !posix.isAbsolute(source))
+    const problems = requirements.problems.map((problem) => {
       const file = [...generated.values()].find(({ label }) => label === problem.file)
       return (problem.kind !== 'unknown' && file?.unknownValueProblem?.()) || problem
     })
-    return { ...needs, calls, problems }
+    return { ...requirements, calls, problems }
   }
 }
 

@@ -61,8 +61,9 @@ export async function scanTerragruntUnit(
       const { path } = own.included(block)
       if (getTerraformFileKind(posix.basename(path)) === 'terragruntUnit') {
         const parent = getParentPath(path)
-        scan.needs.called.add(parent)
-        if (tree.absolute(unit.path).startsWith(posix.join(tree.absolute(parent), '/'))) scan.needs.parents.add(parent)
+        scan.requirements.called.add(parent)
+        if (tree.absolute(unit.path).startsWith(posix.join(tree.absolute(parent), '/')))
+          scan.requirements.parents.add(parent)
       }
       return own.layersOf(block)
     }),
@@ -71,15 +72,15 @@ export async function scanTerragruntUnit(
   const given = (name: string) => tree.files.environment?.get(name)
   for (const name of SOURCE_VARIABLES.filter(given)) {
     const reason = `${name} can replace the source of this unit, and is not applied`
-    scan.needs.problems.push({ ...at(own, 1), kind: 'unknown', reason })
+    scan.requirements.problems.push({ ...at(own, 1), kind: 'unknown', reason })
   }
   const binary =
     given('TG_TF_PATH') ||
     given('TERRAGRUNT_TFPATH') ||
     tryEvaluate(() => findTerragruntSetting(layers, 'terraform_binary'))
-  if (binary instanceof NotConstant) scan.needs.clients.add('terraform').add('tofu')
+  if (binary instanceof NotConstant) scan.requirements.clients.add('terraform').add('tofu')
   else if (typeof binary === 'string')
-    scan.needs.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
+    scan.requirements.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
   reportPreInitHooks(unit, layers, scan)
   const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
   const call = findSource(unit, layers, scan)
@@ -212,7 +213,7 @@ async function followSource(
     if (host && !host.includes('@')) {
       const reason = `tfr://${host}/ bypasses the mirror: Terragrunt contacts that host directly`
       const remedy = `Write tfr:/// without the host, and set TG_TF_DEFAULT_REGISTRY_HOST to a mirror whose defaultOrigin is ${host}.`
-      scan.needs.problems.push({ ...call.origin, kind: 'unknown', reason, remedy, directHost: host })
+      scan.requirements.problems.push({ ...call.origin, kind: 'unknown', reason, remedy, directHost: host })
     }
     const { defaultOrigin, client } = scan
     await followModuleCall(at(host || defaultOrigin), scan, follow)

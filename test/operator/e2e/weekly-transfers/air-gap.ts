@@ -21,23 +21,23 @@ interface Notices {
 }
 
 /** Starts in the present, because clients would reject a certificate from the simulated future. */
-async function startSealed(stage: GitTestbed): Promise<TestMirror> {
+async function startSealed(testbed: GitTestbed): Promise<TestMirror> {
   const simulated = Date.now()
   vi.setSystemTime(vi.getRealSystemTime())
-  return await stage.start({ mode: 'sealed' }).finally(() => vi.setSystemTime(simulated))
+  return await testbed.start({ mode: 'sealed' }).finally(() => vi.setSystemTime(simulated))
 }
 
 /** The sealed mirror, and the rules that hold after each import. */
 export class AirGappedSite {
   readonly #sealed: TestMirror
-  readonly #stage: GitTestbed
+  readonly #testbed: GitTestbed
   readonly #journal: SimulationLog
   readonly #gapsSoFar: string[] = []
   #attempts = new Map<string, InitAttempt>()
 
-  constructor(sealed: TestMirror, stage: GitTestbed, journal: SimulationLog) {
+  constructor(sealed: TestMirror, testbed: GitTestbed, journal: SimulationLog) {
     this.#sealed = sealed
-    this.#stage = stage
+    this.#testbed = testbed
     this.#journal = journal
   }
 
@@ -117,7 +117,7 @@ export class AirGappedSite {
   async #checkPromise({ file }: ExportTransfer, attempt: InitAttempt, { changes }: Notices): Promise<void> {
     const { use, error } = attempt
     if (error === undefined) return this.#journal.count('promise is kept')
-    await using empty = await startSealed(this.#stage)
+    await using empty = await startSealed(this.#testbed)
     await runAdminCommand(empty, 'import', file)
     const [alone] = await initRootModules(empty, [use])
     const warnings = [...this.#gapsSoFar, ...changes.filter((line) => line.includes(use.platform))]

@@ -21,21 +21,21 @@ export const SIMULATED_REPOSITORIES = ['stack', 'base']
 
 /** A registry and a git host. Each change returns its description. */
 export class SimulatedOrigins {
-  readonly #stage: GitTestbed
+  readonly #testbed: GitTestbed
   readonly #random: SeededRandom
   readonly #listed = new Map<string, string[]>()
   readonly #repositories = new Map<string, TestGitRepository>()
   #minor = 0
   #features = 1
 
-  constructor(stage: GitTestbed, random: SeededRandom) {
-    this.#stage = stage
+  constructor(testbed: GitTestbed, random: SeededRandom) {
+    this.#testbed = testbed
     this.#random = random
   }
 
   async populate(): Promise<string[]> {
     for (const name of SIMULATED_PROVIDERS) await this.releaseProvider(name)
-    for (const name of SIMULATED_REPOSITORIES) this.#repositories.set(name, await this.#stage.publish(name))
+    for (const name of SIMULATED_REPOSITORIES) this.#repositories.set(name, await this.#testbed.publish(name))
     return [
       await this.releaseModule('label'),
       await this.releaseRepository('base'),
@@ -60,7 +60,7 @@ export class SimulatedOrigins {
 
   async releaseProvider(name: string): Promise<string> {
     const version = this.#addVersion(name)
-    await this.#stage.origin.publish({ provider: `acme/${name}`, version, platforms: SIMULATED_PLATFORMS })
+    await this.#testbed.origin.publish({ provider: `acme/${name}`, version, platforms: SIMULATED_PLATFORMS })
     return `${name} ${version}`
   }
 
@@ -69,8 +69,8 @@ export class SimulatedOrigins {
     const version = this.#addVersion(name)
     const location = `/files/${name}-${version}.zip`
     const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from(code) })))
-    this.#stage.origin.page(REGISTRY_HOST, location, { status: 200, headers: {}, body })
-    this.#stage.origin.publishModule({ module: `acme/${name}/aws`, version, location })
+    this.#testbed.origin.page(REGISTRY_HOST, location, { status: 200, headers: {}, body })
+    this.#testbed.origin.publishModule({ module: `acme/${name}/aws`, version, location })
     return `${name} ${version} ${summarizeDependencies(code)}`
   }
 
@@ -80,8 +80,8 @@ export class SimulatedOrigins {
     if (names.length === 0) return undefined
     const name = this.#random.pick(names)
     const version = this.#listed.get(name)?.pop()
-    if (SIMULATED_MODULES.includes(name)) this.#stage.origin.withdrawModule(`acme/${name}/aws`, version)
-    else this.#stage.origin.withdraw(`acme/${name}`, version)
+    if (SIMULATED_MODULES.includes(name)) this.#testbed.origin.withdrawModule(`acme/${name}/aws`, version)
+    else this.#testbed.origin.withdraw(`acme/${name}`, version)
     return `${name} ${version}`
   }
 

@@ -3,11 +3,11 @@ import { describe, expect, it } from 'vitest'
 import { findMaliciousUrlReason } from '../../../../src/server/http/requests/malicious-url.ts'
 import { measureCpuMs } from '../../../terraform/protocol/parser-assertions.ts'
 
-const piece = fc.oneof(
+const chunk = fc.oneof(
   fc.constantFrom('/', '.', '..', '%', '%2e', '%2E%2e', '%2f', '%00', '%5c', '\\', '?', '#', '%zz', '%ff', 'a', '+'),
   fc.string({ maxLength: 4, unit: 'binary' }),
 )
-const target = fc.array(piece, { maxLength: 12 }).map((pieces) => `/${pieces.join('')}`)
+const target = fc.array(chunk, { maxLength: 12 }).map((pieces) => `/${pieces.join('')}`)
 
 it('the URL check never throws, and accepted paths decode to safe segments', () => {
   fc.assert(

@@ -26,7 +26,7 @@ async function published(options: Parameters<typeof createProviderTestParts>[0] 
 }
 
 function obtain({ archives }: ProviderTestParts, cancelSignal: AbortSignal) {
-  return archives.get(linux, { call: { ...createTestContext(), cancelSignal } })
+  return archives.get(linux, { context: { ...createTestContext(), cancelSignal } })
 }
 
 /** Never responds, and records the abort reason. */
@@ -60,7 +60,7 @@ describe('an archive that a job fetches', () => {
     const reports: unknown[] = []
     parts.upstream.toChunks = (bytes) => slowly(bytes, gate.promise)
     const done = parts.archives.get(linux, {
-      call: { ...createTestContext(), cancelSignal: new AbortController().signal },
+      context: { ...createTestContext(), cancelSignal: new AbortController().signal },
       onProgress: (arrived) => {
         if (arrived.bytes === 0) return
         reports.push({ ...arrived })

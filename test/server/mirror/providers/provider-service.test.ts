@@ -109,7 +109,7 @@ it('provider requests for a disallowed origin are denied without contacting it, 
     openArchive: () => providers.openArchive(nothing, id, createTestContext()),
     followArchive: () => providers.followArchive(nothing, id, createTestContext(), { sized: false }),
     describeArchive: () => providers.describeArchive(nothing, id, createTestContext()),
-    getArchive: () => providers.getArchive(nothing, id, { call: createTestContext() }),
+    getArchive: () => providers.getArchive(nothing, id, { context: createTestContext() }),
     findArchive: () => providers.findArchive(nothing, id),
     getArchiveDigest: () => providers.getArchiveDigest(nothing, id, createTestContext()),
   }

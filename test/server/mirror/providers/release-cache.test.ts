@@ -329,7 +329,7 @@ describe('a release with a missing platform', () => {
     const { value } = await get(parts)
     const digest = parts.upstream.digest('1.0.0', 'darwin_arm64')
     expect(value.inferred.get('darwin_arm64')).toMatchObject({ digest })
-    expect(value.unanswered).toBeUndefined()
+    expect(value.fetchError).toBeUndefined()
     expect(await captureRejection(getPublished(parts, darwin))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
     expect(parts.upstream.count('release')).toBe(2)
     parts.upstream.platformFaults.clear()
@@ -341,8 +341,8 @@ describe('a release with a missing platform', () => {
     await parts.upstream.publish('1.0.0', { sums: false })
     const down = originUnreachableError()
     parts.upstream.platformFaults.set('darwin_arm64', down)
-    expect((await get(parts)).value.unanswered).toBe(down)
-    expect((await get(parts)).value.unanswered).toBe(down)
+    expect((await get(parts)).value.fetchError).toBe(down)
+    expect((await get(parts)).value.fetchError).toBe(down)
     expect(parts.upstream.count('release')).toBe(2)
   })
 
@@ -355,7 +355,7 @@ describe('a release with a missing platform', () => {
     const { promise: gate, resolve } = Promise.withResolvers<void>()
     parts.upstream.beforeRelease = () => gate
     setTimeout(resolve, 3 * testFreshness.graceMs)
-    expect((await get(parts)).value.unanswered).toBeUndefined()
+    expect((await get(parts)).value.fetchError).toBeUndefined()
   })
 
   it('a recorded platform stays in its release if its metadata later fails or returns 404', async () => {
@@ -539,7 +539,7 @@ describe('a release with many platforms', () => {
     expect([...value.inferred].map(([name, { digest }]) => [name, digest])).toEqual(
       others.map((name) => [name, parts.upstream.digest('1.0.0', name)]),
     )
-    expect([value.problems.size, value.unanswered]).toEqual([0, undefined])
+    expect([value.problems.size, value.fetchError]).toEqual([0, undefined])
     gate.resolve()
     await parts.releases.idle()
     expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64', `release ${many.join(' ')}`])

@@ -63,11 +63,11 @@ function authenticated(files: Files, { answered = Object.keys(files), sums = tru
   })
   return {
     packages,
-    refused: [],
+    rejected: [],
     absent: [],
-    unanswered: [],
+    unfetched: [],
     filenames: sums ? digests : new Map(),
-    evidence: new Map(sums ? [[sha256OfBytes(text), text]] : []),
+    verificationFiles: new Map(sums ? [[sha256OfBytes(text), text]] : []),
     signed: false,
     mayBeMixed: false,
     notes: [],
@@ -111,7 +111,9 @@ const first = adopt({ linux_amd64: 'a', manifest: 'm' })
 
 describe('the first response for a release', () => {
   it("a new release record is generation 1, with every SHA256SUMS entry and the origin's metadata", () => {
-    const { release, evidence } = buildReleaseRecord(candidate(authenticated({ linux_amd64: 'a', manifest: 'm' })))
+    const { release, verificationFiles } = buildReleaseRecord(
+      candidate(authenticated({ linux_amd64: 'a', manifest: 'm' })),
+    )
     expect(release).toMatchObject({
       address: 'registry.example.test/acme/widget',
       version: '1.0.0',
@@ -127,11 +129,11 @@ describe('the first response for a release', () => {
     const { signingKeys, packages, document } = release.platforms.linux_amd64 ?? {}
     expect(document).not.toHaveProperty('signing_keys')
     expect(document).not.toHaveProperty('packages')
-    const blobs = new Map([...evidence].map(([digest, bytes]) => [digest, Buffer.from(bytes).toString()]))
-    for (const [digest, bytes] of evidence) expect(sha256OfBytes(bytes)).toBe(digest)
+    const blobs = new Map([...verificationFiles].map(([digest, bytes]) => [digest, Buffer.from(bytes).toString()]))
+    for (const [digest, bytes] of verificationFiles) expect(sha256OfBytes(bytes)).toBe(digest)
     expect(signingKeys && blobs.get(signingKeys)).toBe('{"gpg_public_keys":[]}')
     expect(packages && blobs.get(packages)).toBe('{"big":true}')
-    expect(evidence.size).toBe(3)
+    expect(verificationFiles.size).toBe(3)
   })
 
   it('a release record is complete unless a requested platform is missing', () => {
@@ -186,10 +188,10 @@ describe('later responses for a release', () => {
 
   it('a file that is missing from a partial origin response does not count as a changed release', () => {
     const error = new MirrorError('UPSTREAM_TIMEOUT', 'no answer', {})
-    const partial = { ...authenticated({ linux_amd64: 'a' }), unanswered: [{ platform: parsePlatform('x_y'), error }] }
+    const partial = { ...authenticated({ linux_amd64: 'a' }), unfetched: [{ platform: parsePlatform('x_y'), error }] }
     expect(findChange(candidate(partial, first))).toBeUndefined()
-    expect(findChange(candidate({ ...partial, unanswered: [] }, first))?.code).toBe('RELEASE_CHANGED')
-    const refused = { ...partial, unanswered: [], refused: [{ platform: parsePlatform('x_y'), error }] }
+    expect(findChange(candidate({ ...partial, unfetched: [] }, first))?.code).toBe('RELEASE_CHANGED')
+    const refused = { ...partial, unfetched: [], rejected: [{ platform: parsePlatform('x_y'), error }] }
     expect(findChange(candidate(refused, first))).toBeUndefined()
   })
 

@@ -40,19 +40,19 @@ function release(...platforms: string[]): ReleaseRecord {
 }
 
 function createResponse(fields: Partial<AuthenticatedRelease>): AuthenticatedRelease {
-  const lists = { packages: [], refused: [], absent: [], unanswered: [], notes: [] }
-  return { ...lists, filenames: new Map(), evidence: new Map(), signed: false, mayBeMixed: false, ...fields }
+  const lists = { packages: [], rejected: [], absent: [], unfetched: [], notes: [] }
+  return { ...lists, filenames: new Map(), verificationFiles: new Map(), signed: false, mayBeMixed: false, ...fields }
 }
 
 const down = originUnreachableError()
 const inferred = { filename: 'widget_darwin.zip', digest, authentication: { rule: 'stated-checksum' as const, digest } }
 const gaps = createResponse({
-  refused: [{ platform: parsePlatform('windows_386'), error: down }],
+  rejected: [{ platform: parsePlatform('windows_386'), error: down }],
   absent: [
     { platform: parsePlatform('linux_arm'), upstreamUrl: 'https://registry.example.test/x', detail: 'never built' },
     { platform: parsePlatform('linux_386'), upstreamUrl: 'https://registry.example.test/y' },
   ],
-  unanswered: [
+  unfetched: [
     { platform: parsePlatform('darwin_arm64'), error: down, inferred },
     { platform: parsePlatform('freebsd_arm'), error: down },
   ],
@@ -86,12 +86,12 @@ describe('platforms without a response', () => {
   it('a platform whose metadata request failed is inferred if SHA256SUMS lists it', () => {
     const known = toPartialReleaseState(release('linux_amd64'), gaps, new Map())
     expect(known.inferred).toEqual(new Map([['darwin_arm64', inferred]]))
-    expect(known.unanswered).toBe(down)
+    expect(known.fetchError).toBe(down)
   })
 
   it('a failed metadata request is ignored if its platform is already recorded', () => {
     const known = toPartialReleaseState(release('darwin_arm64', 'freebsd_arm'), gaps, new Map())
-    expect([known.inferred.size, known.unanswered]).toEqual([0, undefined])
+    expect([known.inferred.size, known.fetchError]).toEqual([0, undefined])
   })
 
   it('unresolved platforms carry over to a newer release record, unless it includes them', () => {
@@ -99,7 +99,7 @@ describe('platforms without a response', () => {
     const now = toReleaseState(release('linux_amd64', 'darwin_arm64', 'linux_arm'), before)
     expect(now.inferred.size).toBe(0)
     expect([...now.problems.keys()]).toEqual(['windows_386', 'freebsd_arm', 'linux_386'])
-    expect(now.unanswered).toBe(down)
+    expect(now.fetchError).toBe(down)
     expect(toReleaseState(release('linux_amd64'))).toMatchObject({ inferred: new Map(), problems: new Map() })
   })
 })

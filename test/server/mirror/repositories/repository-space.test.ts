@@ -18,7 +18,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
       { address: address(name), bytes, usedAt, changedAt: 0 },
     ]),
   )
-  const copies: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'> = {
+  const gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'> = {
     async *list() {
       yield* all.values()
     },
@@ -27,7 +27,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
   }
   const sums: number[] = []
   const space = new RepositorySpaceTracker({
-    copies,
+    gitStore,
     pins: { isPinned: (name) => name.endsWith('/pinned') },
     usage: { forget: () => undefined },
     observer: { evicted: () => undefined },

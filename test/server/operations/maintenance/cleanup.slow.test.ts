@@ -23,7 +23,7 @@ const [MODULE, REPOSITORY, LONGER] = [
 ]
 const ALL = [REPOSITORY, LONGER, ALPHA, ALPHABET, MODULE]
 
-let stage: GitTestbed
+let testbed: GitTestbed
 let tar: string
 let days = 0
 
@@ -36,7 +36,7 @@ async function run(mirror: TestMirror, ...args: string[]): Promise<string> {
 async function startSealed(config = {}, options = {}): Promise<InProcessTestMirror> {
   const now = () => Date.now() + days * DAY_MS
   const mirror = await startMirror({
-    ...stage.options({ mode: 'sealed', defaultOrigin: REGISTRY_HOST, ...config }),
+    ...testbed.options({ mode: 'sealed', defaultOrigin: REGISTRY_HOST, ...config }),
     now,
     ...options,
   })
@@ -93,17 +93,17 @@ async function startPausedCleanup() {
 
 describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () => {
   beforeAll(async () => {
-    stage = await GitTestbed.open()
-    for (const name of ['net', 'network']) await stage.publish(name)
+    testbed = await GitTestbed.open()
+    for (const name of ['net', 'network']) await testbed.publish(name)
     for (const provider of ['acme/alpha', 'acme/alphabet'])
-      await stage.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'] })
-    publishNetModule(stage.origin, '1.0.0')
-    await using online = await stage.start({ defaultOrigin: REGISTRY_HOST })
-    tar = stage.newPath()
+      await testbed.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'] })
+    publishNetModule(testbed.origin, '1.0.0')
+    await using online = await testbed.start({ defaultOrigin: REGISTRY_HOST })
+    tar = testbed.newPath()
     await run(online, 'warm', 'acme/alpha', 'acme/alphabet', NET_MODULE, REPOSITORY, LONGER)
     await run(online, 'export', tar)
   })
-  afterAll(() => stage[Symbol.asyncDispose]())
+  afterAll(() => testbed[Symbol.asyncDispose]())
 
   test('removes unpinned items of every kind, and frees the bytes that the dry run predicted', async () => {
     await using mirror = await startSealed()
@@ -119,7 +119,7 @@ describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () =
     expect(await cached(mirror)).toEqual([REPOSITORY, ALPHA])
     expect((await mirror.archive('acme/alpha', '1.0.0', 'linux_amd64')).status).toBe(200)
     expect((await mirror.index('acme/alphabet')).status).toBe(404)
-    expect(await stage.clone(mirror, 'net')).toBe('# one')
+    expect(await testbed.clone(mirror, 'net')).toBe('# one')
     expect(await run(mirror, 'purge', '--unpinned', '--yes')).toContain('0 removed')
     const audit = await readFile(join(mirror.dataDir, 'state/journals/audit.ndjson'), 'utf8')
     expect(audit.match(/purgeUnpinned.*/g)).toEqual([expect.stringContaining(`3 items, ${plan.bytes} bytes`)])
@@ -202,7 +202,7 @@ describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () =
     })
     // All that a client with a plugin cache requests.
     await mirror.version('acme/alpha', '1.0.0')
-    await stage.clone(mirror, 'net')
+    await testbed.clone(mirror, 'net')
     expect(await unused()).toEqual([LONGER, ALPHABET, MODULE])
     await run(mirror, 'import', tar)
     expect(await unused()).toEqual([])
@@ -239,7 +239,7 @@ describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () =
   )
 
   test('keeps the files of an in-house origin, which can still be served', async () => {
-    const [source, directory] = [stage.newPath(), stage.newPath()]
+    const [source, directory] = [testbed.newPath(), testbed.newPath()]
     await Promise.all([mkdir(source), mkdir(directory)])
     await writeFile(join(source, 'main.tf'), 'locals {}\n')
     await using mirror = await startSealed({ origins: { 'tf.acme.example': { filesystem: directory } } })

@@ -62,7 +62,7 @@ function createCrashingStores(records: RecordStore, blobs: BlobStore, changesLef
 }
 
 /** Caches every platform of the first generation. The upstream then offers the second. */
-async function stage(stores: { records: RecordStore; blobs: BlobStore }) {
+async function testbed(stores: { records: RecordStore; blobs: BlobStore }) {
   const upstream = new ScriptedProviderUpstream()
   const parts = createProviderTestParts({ ...stores, upstream })
   await upstream.publish('1.0.0', { bytes: bytes(1) })
@@ -78,7 +78,7 @@ async function stage(stores: { records: RecordStore; blobs: BlobStore }) {
 /** Asserts that a newly started process sees either the complete old state or the complete new state. */
 async function assertOldOrNew(
   parts: ReturnType<typeof createProviderTestParts>,
-  staged: Awaited<ReturnType<typeof stage>>,
+  staged: Awaited<ReturnType<typeof testbed>>,
 ): Promise<'old' | 'new'> {
   const state = await readServedDigests(parts, id)
   if (isDeepStrictEqual(state, staged.old)) return 'old'
@@ -94,7 +94,7 @@ describe('a crash while a release is replaced', () => {
     const seen: string[] = []
     for (let step = 0; ; step++) {
       const stores = { records: new MemoryRecordStore(), blobs: new MemoryBlobStore() }
-      const staged = await stage(stores)
+      const staged = await testbed(stores)
       const crashing = createCrashingStores(stores.records, stores.blobs, step)
       const process = await createMaintenanceFixture({ ...crashing, upstream: staged.upstream })
       const outcome = await Promise.race([
@@ -165,7 +165,7 @@ async function assertDirectoryOldOrNew(dataDir: string): Promise<'old' | 'new'> 
     now: Date.now,
     onDamaged: () => undefined,
   })
-  const staged = await stage({ records: new MemoryRecordStore(), blobs: new MemoryBlobStore() })
+  const staged = await testbed({ records: new MemoryRecordStore(), blobs: new MemoryBlobStore() })
   const next = createProviderTestParts({ records: directory.records, blobs })
   const state = await assertOldOrNew(next, staged)
   await next.replacement.resume()

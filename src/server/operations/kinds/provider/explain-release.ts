@@ -94,8 +94,8 @@ function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Ex
     const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
     facts.push({ ...createFindingTopic('platform', name), verdict: 'stale', text })
   }
-  if (check.known.unanswered !== undefined)
-    facts.push(errorToFinding({ about: 'release' }, check.known.unanswered, check.at))
+  if (check.known.fetchError !== undefined)
+    facts.push(errorToFinding({ about: 'release' }, check.known.fetchError, check.at))
   return facts
 }
 
@@ -103,7 +103,7 @@ function explainChange(files: readonly ChangedReleaseFile[], at: number): Explai
   const [first] = files
   const more = files.length > 1 ? ` (and ${files.length - 1} more files)` : ''
   const text =
-    `The origin has republished this version with different content: ${first?.filename} is ${first?.held} here, and ` +
+    `The origin has republished this version with different content: ${first?.filename} is ${first?.cached} here, and ` +
     `${first?.offered ?? 'not listed'} there${more}. The cached files stay; only a refresh with \`accept\` replaces them.`
   return { about: 'release', verdict: 'changed', text, code: 'RELEASE_CHANGED', at: new Date(at).toISOString() }
 }

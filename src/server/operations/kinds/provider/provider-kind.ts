@@ -107,7 +107,7 @@ async function prefetchPackage(
     if (size > maxBytes) tooLarge.abort()
   }
   try {
-    return await archives.get(id, { call: context, onSize })
+    return await archives.get(id, { context, onSize })
   } catch (error) {
     if (!tooLarge.signal.aborted) throw error
     return { outcome: 'too large', bytes }

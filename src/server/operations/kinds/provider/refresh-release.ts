@@ -14,7 +14,8 @@ export async function refreshRelease(
   const { release: before } = await providerStore.find(id)
   const { known, changed, unsaved } = await requireAcceptOnChange(releases.refetch(id, { hops: [], replace: accept }))
   if (unsaved !== undefined) throw unsaved.error
-  const changes = changed?.files.map(({ filename, held, offered = null }) => ({ filename, held, offered })) ?? []
+  const changes =
+    changed?.files.map(({ filename, cached, offered = null }) => ({ filename, held: cached, offered })) ?? []
   if (changed?.adopted === false) throw acceptRequired(formatProviderAddress(id.address), id.version, changes)
   const added = Object.keys(known.release.platforms).filter((name) => before?.platforms[name] === undefined)
   return {
