@@ -103,6 +103,8 @@ const projectOptions = {
     ...(tier === 'quick' ? SLOW : []),
   ],
   setupFiles: ['test/property-seed.ts', 'test/working-directory.ts', 'test/without-public-roots.ts'],
+  // By default, a `$name` in a title is cut off after 40 characters.
+  taskTitleValueFormatTruncate: 200,
   testTimeout: 120_000,
   hookTimeout: 120_000,
   // Generous, because a busy machine must not fail a test.

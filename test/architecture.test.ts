@@ -65,7 +65,7 @@ const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: str
     from: /^server\/(http|admin|ui)\//,
     denies: (to) =>
       /^(config|base\/tls|terraform\/(verify|hcl))\//.test(to) ||
-      /^server\/(upstream|policy|access\/(?!gate)|store\/(?!blob-store|journal))/.test(to),
+      /^server\/(upstream|policy|access\/(?!access-gate)|store\/(?!blob-store|journal))/.test(to),
   },
   {
     promise: 'the store imports only from base',

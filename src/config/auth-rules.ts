@@ -33,7 +33,7 @@ export function isMandatoryClaim(issuer: string, name: string): boolean {
   return ['iss', 'aud', 'sub', ...(ALWAYS_ISSUED[issuer] ?? [])].includes(name)
 }
 
-/** Issuers that give anybody a token for any audience, each with the claims that can tie a token to one owner. */
+/** Issuers that give anyone a token for any audience, each with the claims that can tie a token to one owner. */
 const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>> = {
   [GITHUB_ACTIONS_ISSUER]: {
     repository_owner_id: LITERAL,

@@ -23,7 +23,7 @@ const WHEN_LISTED = { verification: { signatures: 'whenListed' } }
 const zips = await makeUnusualZips()
 const unsafe = zips.filter((zip) => zip.unsafe !== undefined)
 const safe = zips.filter((zip) => zip.unsafe === undefined)
-const pathTraversal = zipWith('a name that leaves the folder')
+const pathTraversal = zipWith('a name that leaves the directory')
 const harmless = zipWith('a program and nothing else')
 let origin: TestOrigin
 
