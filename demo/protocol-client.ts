@@ -31,7 +31,7 @@ export function createProtocolClient(options: {
         await writeFile(join(directory, LOCK_FILE), formatLock(chosen))
         return { ok: true, transcript }
       } catch (error) {
-        if (!(error instanceof Refusal)) throw error
+        if (!(error instanceof InstallError)) throw error
         return { ok: false, transcript: [...transcript, error.message] }
       }
     },
@@ -39,7 +39,7 @@ export function createProtocolClient(options: {
 }
 
 /** The mirror rejected a request, or the digest did not match. */
-class Refusal extends Error {}
+class InstallError extends Error {}
 
 interface Locked {
   readonly version: string
@@ -57,21 +57,21 @@ async function installOne(task: {
   const get = async (path: string): Promise<{ url: string; body: Buffer }> => {
     const { url, status, body } = await mirror.get(path)
     transcript.push(`get ${url}`, `  ${status}, ${body.length} bytes`)
-    if (status !== 200) throw new Refusal(`  ${JSON.parse(body.toString()).error}`)
+    if (status !== 200) throw new InstallError(`  ${JSON.parse(body.toString()).error}`)
     return { url, body }
   }
   const { versions } = JSON.parse((await get(`${source}/index.json`)).body.toString()) as MirrorIndexJson
   const newest = sortByVersion(Object.keys(versions).map(assertVersion), (version) => version).at(-1)
   const version = locked?.version ?? newest
-  if (version === undefined) throw new Refusal(`  ${source} has no version`)
+  if (version === undefined) throw new InstallError(`  ${source} has no version`)
   const metadata = await get(`${source}/${version}.json`)
   const { archives } = JSON.parse(metadata.body.toString()) as MirrorVersionJson
   const archive = archives[CURRENT_PLATFORM]
-  if (archive === undefined) throw new Refusal(`  ${source} ${version} is not there for ${CURRENT_PLATFORM}`)
+  if (archive === undefined) throw new InstallError(`  ${source} ${version} is not there for ${CURRENT_PLATFORM}`)
   const { body } = await get(new URL(archive.url, metadata.url).href)
   const digest = `zh:${createHash('sha256').update(body).digest('hex')}`
   const accepted: readonly string[] = locked?.hashes ?? archive.hashes
-  if (!accepted.includes(digest)) throw new Refusal(`  its digest is ${digest}, which nobody stated`)
+  if (!accepted.includes(digest)) throw new InstallError(`  its digest is ${digest}, which nobody stated`)
   transcript.push(`  its digest is the stated ${digest}`)
   const file = join(directory, PROVIDER_INSTALL_DIR, source, version, CURRENT_PLATFORM, 'archive.zip')
   await mkdir(dirname(file), { recursive: true })

@@ -4,7 +4,7 @@ import { CommandError } from '../command-line/command-error.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { ITEM_ADDRESS_SYNTAX } from '../terraform/protocol/item-address.ts'
 import type { AdminClient, AdminListPage, AdminQueryParams } from './api/client.ts'
-import { TooOld } from './api/errors.ts'
+import { MirrorTooOldError } from './api/errors.ts'
 import { formatItemArgument, type ItemArgument, joinItemArguments, parseItemArgument } from './item-argument.ts'
 import { parseRepositoryWithoutRef } from './repository.ts'
 
@@ -40,7 +40,7 @@ export async function* listPagesIncludingInHouse<Cached extends Named, Uncached 
       yield { ...page, items: uncached.length === 0 ? items : items.sort((a, b) => (a.item < b.item ? -1 : 1)) }
     }
   } catch (error) {
-    if (!(error instanceof TooOld)) throw error
+    if (!(error instanceof MirrorTooOldError)) throw error
     // An older mirror lists only its cache, or has no details for the rest.
     if (error.unknown.includes('query.published')) yield* client.pages({ ...request, query })
     else if (details !== undefined) yield* listPagesIncludingInHouse(client, { ...request, query })
@@ -75,7 +75,7 @@ export async function fetchCachedItems(
   try {
     return await list({ version, platform })
   } catch (error) {
-    if (!(error instanceof TooOld) || !error.unknown.includes('query.version')) throw error
+    if (!(error instanceof MirrorTooOldError) || !error.unknown.includes('query.version')) throw error
     // An older mirror cannot filter by version or platform.
     const { items, replica } = await list({})
     const isNamed = (each: MatchingCachedItems['items'][number]) =>

@@ -2,7 +2,7 @@ import { WarmStartedResponse } from '../admin-api/warm.ts'
 import { tryOrUndefined } from '../base/errors.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import type { AdminClient } from './api/client.ts'
-import { Refusal } from './api/errors.ts'
+import { AdminApiError } from './api/errors.ts'
 import { fetchCachedItems } from './cached-items.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from './item-argument.ts'
 import { watchJob } from './job/watch.ts'
@@ -15,7 +15,8 @@ export async function isUncachedInHouseItemError(
   item: ItemArgument,
   error: unknown,
 ): Promise<boolean> {
-  if (!(error instanceof Refusal) || error.problem.code !== 'ITEM_NOT_FOUND' || item.origin === undefined) return false
+  if (!(error instanceof AdminApiError) || error.problem.code !== 'ITEM_NOT_FOUND' || item.origin === undefined)
+    return false
   const listed = await fetchCachedItems(client, item, { published: true }).catch(() => undefined)
   return listed?.items.some(({ cachedAt }) => cachedAt === null) === true
 }

@@ -19,8 +19,8 @@ import {
   ADMIN_API_RELATIVE_PATH,
   explainConnectionError,
   explainNonAdminResponse,
+  MirrorUnreachableError,
   toAdminApiError,
-  Unreachable,
 } from './errors.ts'
 import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
 import type { AdminTlsTrust } from './trust.ts'
@@ -78,7 +78,7 @@ export interface AdminClientParts {
 
 /**
  * Calls the admin API of one mirror, and validates each response against its schema. All methods throw a CommandError
- * with a message for the user: `Unreachable` if the connection failed, `Refusal` for an error response, and `TooOld`
+ * with a message for the user: `MirrorUnreachableError` if the connection failed, `AdminApiError` for an error response, and `MirrorTooOldError`
  * for a request that the mirror does not know.
  */
 export class AdminClient {
@@ -103,7 +103,7 @@ export class AdminClient {
 
   /**
    * Requests a large response that is not JSON. The caller must read the body or abort.
-   * @throws Unreachable if the connection breaks
+   * @throws MirrorUnreachableError if the connection breaks
    */
   async download(
     { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
@@ -120,7 +120,7 @@ export class AdminClient {
       yield* response
     } catch (error) {
       const advice = "check the mirror's log"
-      throw new Unreachable(`the connection to ${this.name} was interrupted; ${advice}`, { cause: error })
+      throw new MirrorUnreachableError(`the connection to ${this.name} was interrupted; ${advice}`, { cause: error })
     }
   }
 
@@ -180,7 +180,7 @@ export class AdminClient {
 
   /**
    * Yields the events of a stream until it ends. Ending the loop closes it.
-   * @throws Unreachable if the stream breaks
+   * @throws MirrorUnreachableError if the stream breaks
    */
   async *events(path: readonly string[], signal: AbortSignal): AsyncGenerator<ServerSentEvent, void, undefined> {
     const response = await this.#send(
@@ -195,7 +195,7 @@ export class AdminClient {
       yield* readServerSentEvents(response)
     } catch (error) {
       signal.throwIfAborted()
-      throw new Unreachable(`the connection to ${this.name} was lost`, { cause: error })
+      throw new MirrorUnreachableError(`the connection to ${this.name} was lost`, { cause: error })
     } finally {
       response.destroy()
     }

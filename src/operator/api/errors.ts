@@ -14,13 +14,13 @@ const OLD_SYMPTOMS = {
 }
 
 /** The connection failed or broke. A retry may succeed. */
-export class Unreachable extends CommandError {
-  override readonly name = 'Unreachable'
+export class MirrorUnreachableError extends CommandError {
+  override readonly name = 'MirrorUnreachableError'
 }
 
 /** The admin API rejected the request. Status 400 counts as a usage error. */
-export class Refusal extends CommandError {
-  override readonly name = 'Refusal'
+export class AdminApiError extends CommandError {
+  override readonly name = 'AdminApiError'
   readonly status: number
   readonly problem: ApiErrorBody
 
@@ -35,8 +35,8 @@ export class Refusal extends CommandError {
 }
 
 /** The mirror does not know a part of the request. */
-export class TooOld extends CommandError {
-  override readonly name = 'TooOld'
+export class MirrorTooOldError extends CommandError {
+  override readonly name = 'MirrorTooOldError'
   /** The unsupported parts, such as `query.version`. */
   readonly unknown: readonly string[]
 
@@ -52,10 +52,14 @@ export class TooOld extends CommandError {
 }
 
 /** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
-export function toAdminApiError({ name }: AdminEndpoint, status: number, problem: ApiErrorBody): Refusal | TooOld {
+export function toAdminApiError(
+  { name }: AdminEndpoint,
+  status: number,
+  problem: ApiErrorBody,
+): AdminApiError | MirrorTooOldError {
   const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
   for (const [feature, symptom] of Object.entries(OLD_SYMPTOMS)) if (symptom.test(problem.error)) unknown.push(feature)
-  return unknown.length > 0 ? new TooOld(name, unknown) : new Refusal(status, problem)
+  return unknown.length > 0 ? new MirrorTooOldError(name, unknown) : new AdminApiError(status, problem)
 }
 
 const NOT_LISTENING =
@@ -78,14 +82,16 @@ export function explainConnectionError(
   // A proxy that closes the connection right after its 413 often keeps that response from arriving.
   if (sentBytes > SMALL_REQUEST_BYTES && (code === 'ECONNRESET' || code === 'EPIPE')) {
     const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
-    return new Unreachable(`${name} closed the connection during the upload (${code}); ${advice}`, { cause: error })
+    return new MirrorUnreachableError(`${name} closed the connection during the upload (${code}); ${advice}`, {
+      cause: error,
+    })
   }
   const reason = findReason(code, endpoint)
-  if (reason !== undefined) return new Unreachable(reason, { cause: error })
+  if (reason !== undefined) return new MirrorUnreachableError(reason, { cause: error })
   if (/CERT|SIGNATURE|ISSUER|HOSTNAME_MISMATCH|CRL/.test(code)) {
     return new CommandError(explainCertificate(code, message, name, trusted), { cause: error })
   }
-  return new Unreachable(`${name} cannot be reached: ${code || message}`, { cause: error })
+  return new MirrorUnreachableError(`${name} cannot be reached: ${code || message}`, { cause: error })
 }
 
 function findReason(code: string, { name, isSecure, target }: AdminEndpoint): string | undefined {
@@ -127,7 +133,9 @@ export function explainNonAdminResponse({ name }: AdminEndpoint, status: number,
   }
   if (status >= 502 && status <= 504) {
     const advice = "check that the mirror is running, and the proxy's log and timeouts"
-    return new Unreachable(`a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`)
+    return new MirrorUnreachableError(
+      `a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`,
+    )
   }
   const problem = Object(body) as { code?: unknown; base_url?: unknown }
   if (problem.code !== 'ROUTE_NOT_FOUND' && problem.code !== 'METHOD_NOT_ALLOWED') {
@@ -136,7 +144,7 @@ export function explainNonAdminResponse({ name }: AdminEndpoint, status: number,
     )
   }
   if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${ADMIN_API_RELATIVE_PATH}`)) {
-    return new TooOld(name)
+    return new MirrorTooOldError(name)
   }
   return new CommandError(
     `${name} is where the mirror serves clients, not its admin API, which listens on a port or socket of its own (admin.listen; default https://localhost:8444/)`,

@@ -11,7 +11,7 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseDuration } from '../../config/units.ts'
 import type { AdminClient, AdminQueryParams } from '../api/client.ts'
-import { TooOld } from '../api/errors.ts'
+import { MirrorTooOldError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { resolveItemNamePrefix } from '../cached-items.ts'
 import { unpackProviderMirrorDirectory } from '../mirror-directory.ts'
@@ -144,7 +144,7 @@ async function download(client: AdminClient, { scope, ...query }: AdminQueryPara
   try {
     return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
   } catch (error) {
-    if (!(error instanceof TooOld) || error.unknown.join() !== 'query.scope') throw error
+    if (!(error instanceof MirrorTooOldError) || error.unknown.join() !== 'query.scope') throw error
     if (
       scope === 'fleet' &&
       (await client.request({ path: ['stats'], schema: MirrorStatistics })).replica !== undefined

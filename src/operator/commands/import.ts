@@ -17,7 +17,7 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { collectRepeatedOption, readTextFile } from '../../command-line/text-files.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
-import { Refusal } from '../api/errors.ts'
+import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { formatJobItemResult, formatOutcomeCounts, isFailedOutcome } from '../job/progress-text.ts'
 import { packProviderMirrorDirectory, scanProviderMirrorDirectory } from '../mirror-directory.ts'
@@ -168,7 +168,7 @@ async function send(
       if (source.errored !== null) {
         throw new CommandError(`cannot read ${file}: ${source.errored.message}`, { cause: error })
       }
-      throw error instanceof Refusal && layout === 'export' ? explainRejection(file, error) : error
+      throw error instanceof AdminApiError && layout === 'export' ? explainRejection(file, error) : error
     } finally {
       // A pipe that sends nothing would keep the process waiting.
       source.destroy()
@@ -176,7 +176,7 @@ async function send(
   })
 }
 
-function explainRejection(file: string, cause: Refusal): CommandError {
+function explainRejection(file: string, cause: AdminApiError): CommandError {
   if (cause.problem.code === 'EXPORT_UNVERIFIED') return new CommandError(`${file}: ${cause.message}`, { cause })
   return cause.status === 400
     ? new CommandError(`${file}: ${cause.message}${adviseOn(cause.message)}`, { cause })

@@ -10,7 +10,7 @@ import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { assertItemVersion, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
 import type { AdminClient, AdminQueryParams } from '../api/client.ts'
-import { TooOld } from '../api/errors.ts'
+import { MirrorTooOldError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { prepareModuleUpload } from '../publish/module-release.ts'
 import type { PublishFilePatterns } from '../publish/module-selection.ts'
@@ -92,7 +92,7 @@ async function publish(command: Command, args: readonly string[], options: Optio
   // An older mirror has neither the parameter nor the checks, and silently drops a file such as `main.tfstate.tf`.
   const dropped = [...release.files.keys()].find((path) => path.includes('.tfstate.'))
   const result = await send(options.force || dropped ? String(options.force) : undefined).catch((error: unknown) => {
-    if (!(error instanceof TooOld && error.unknown.includes('query.force'))) throw error
+    if (!(error instanceof MirrorTooOldError && error.unknown.includes('query.force'))) throw error
     if (dropped === undefined) return send()
     throw new CommandError(
       `nothing was published: this mirror would leave out ${dropped}; upgrade it, or rename the file`,

@@ -7,7 +7,7 @@ import { assertCanPrompt, promptForConfirmation } from '../../command-line/termi
 import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
-import { Refusal } from '../api/errors.ts'
+import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 
@@ -67,7 +67,7 @@ async function unpublish(command: Command, args: readonly string[], options: Opt
   }
   const change = { method: 'POST', query: { ...query, forget: String(forget) }, schema: UnpublishResult } as const
   const result = await client.request({ ...request, ...change }).catch((error: unknown) => {
-    if (!(error instanceof Refusal) || error.status >= 500)
+    if (!(error instanceof AdminApiError) || error.status >= 500)
       printNotice('it may not have finished; run this command again')
     throw error
   })
