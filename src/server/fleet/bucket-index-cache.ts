@@ -22,23 +22,23 @@ export interface TimestampedBucketIndex {
 /** Decides when the index of the bucket is loaded, updated and dropped. It costs nothing until it is used. */
 export class BucketIndexCache {
   readonly #store: FleetStore
-  readonly #kinds: BucketRecordKinds
+  readonly #summarizers: BucketRecordKinds
   readonly #usage: SharedUsageTracker
   readonly #shutdown: AbortSignal
   readonly #serial = new KeyedMutex()
   readonly #background = new SingleFlight<TimestampedBucketIndex>()
   #index: BucketIndex | undefined
-  #view: TimestampedBucketIndex | undefined
+  #latest: TimestampedBucketIndex | undefined
   #triedAt = 0
   #keepUntil = 0
 
   constructor(
     { store, shutdown }: Pick<FleetParts, 'store' | 'shutdown'>,
-    kinds: BucketRecordKinds,
+    summarizers: BucketRecordKinds,
     usage: SharedUsageTracker,
   ) {
     this.#store = store
-    this.#kinds = kinds
+    this.#summarizers = summarizers
     this.#usage = usage
     this.#shutdown = shutdown
     store.records.writeListeners.add((key, state) => this.#index?.applyIfNewer(key, state))
@@ -51,7 +51,7 @@ export class BucketIndexCache {
   current(): Promise<TimestampedBucketIndex> {
     return this.#serial.run('update', async () => {
       const { bucket, retryPolicy } = this.#store
-      this.#index ??= new BucketIndex(this.#store, this.#kinds)
+      this.#index ??= new BucketIndex(this.#store, this.#summarizers)
       const [index, indexedAt] = [this.#index, bucket.now()]
       this.#triedAt = performance.now()
       await retryPolicy.retryUntilOutageTimeout(async () => {
@@ -59,8 +59,8 @@ export class BucketIndexCache {
         await this.#usage.load()
       })
       this.#triedAt = performance.now()
-      this.#view = { index, indexedAt }
-      return this.#view
+      this.#latest = { index, indexedAt }
+      return this.#latest
     })
   }
 
@@ -70,16 +70,16 @@ export class BucketIndexCache {
    */
   async recent(): Promise<TimestampedBucketIndex> {
     const { timing, retryPolicy } = this.#store
-    const view = this.#view
+    const latest = this.#latest
     const update = () => this.#background.run('update', () => this.current()).done
     this.#keepUntil = performance.now() + KEEP_MS
-    if (view === undefined) return await update()
-    const { listingMs } = view.index
-    if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, PAUSE_FACTOR * listingMs)) return view
+    if (latest === undefined) return await update()
+    const { listingMs } = latest.index
+    if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, PAUSE_FACTOR * listingMs)) return latest
     const updating = update()
     retryPolicy.runInBackground('update the index of the bucket', updating)
     if (listingMs < FAST_LISTING_MS) await settledWithin(updating, 2 * FAST_LISTING_MS)
-    return this.#view ?? view
+    return this.#latest ?? latest
   }
 
   /**
@@ -90,7 +90,7 @@ export class BucketIndexCache {
     if (performance.now() < this.#keepUntil) return void (await this.current())
     await this.#serial.run('update', async () => {
       if (performance.now() - this.#triedAt < 2 * this.#store.scanEveryMs) return
-      this.#index = this.#view = undefined
+      this.#index = this.#latest = undefined
       this.#usage.unload()
     })
   }

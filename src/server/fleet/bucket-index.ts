@@ -19,7 +19,7 @@ const MIN_UNSAVED = 200
 
 const ChunkSchema = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
 
-/** Every kind of record that references blobs. A blob that no such record references is deleted. */
+/** Must cover every kind of record that references blobs. A blob that no such record references is deleted. */
 export type BucketRecordKinds = { readonly [K in BucketItemKind]: BucketRecordKind<K> }
 
 interface Entry {
@@ -41,16 +41,16 @@ export class BucketIndex {
   /** How long the last `update` took to list the records, in milliseconds. */
   listingMs = 0
   readonly #store: FleetStore
-  readonly #kinds: BucketRecordKinds
+  readonly #summarizers: BucketRecordKinds
   /** By key, joined with NUL. */
   readonly #entries = new Map<string, Entry>()
   /** `otherBlobs` of the records that have any. */
   readonly #otherBlobs = new Map<string, readonly string[]>()
   #unsaved = 0
 
-  constructor(store: FleetStore, kinds: BucketRecordKinds) {
+  constructor(store: FleetStore, summarizers: BucketRecordKinds) {
     this.#store = store
-    this.#kinds = kinds
+    this.#summarizers = summarizers
   }
 
   /** False if a record is invalid, so that the blobs it needs are unknown. */
@@ -80,7 +80,7 @@ export class BucketIndex {
     if (this.#entries.size === 0) await this.#load()
     const [gone, changed] = [new Set(this.#entries.keys()), [] as RecordKey[]]
     const startedAt = performance.now()
-    for (const { root } of Object.values(this.#kinds)) {
+    for (const { root } of Object.values(this.#summarizers)) {
       for await (const { key, etag } of records.scan([root])) {
         gone.delete(key.join('\0'))
         if (this.#entries.get(key.join('\0'))?.etag !== unquoted(etag)) changed.push(key)
@@ -110,7 +110,7 @@ export class BucketIndex {
   #apply(key: RecordKey, state: BucketRecordState | undefined): void {
     const kind = this.#kindOf(key)
     if (kind === undefined) return
-    const summary = state && this.#kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
+    const summary = state && this.#summarizers[kind].summarize(state.content, { key, writtenAt: state.generation })
     this.#set(
       key,
       state && { etag: unquoted(state.etag), generation: state.generation, text: summary && JSON.stringify(summary) },
@@ -119,7 +119,9 @@ export class BucketIndex {
   }
 
   #kindOf([directory]: RecordKey): BucketItemKind | undefined {
-    return (Object.keys(this.#kinds) as BucketItemKind[]).find((kind) => this.#kinds[kind].root === directory)
+    return (Object.keys(this.#summarizers) as BucketItemKind[]).find(
+      (kind) => this.#summarizers[kind].root === directory,
+    )
   }
 
   #set(key: RecordKey, entry: Entry | undefined): void {

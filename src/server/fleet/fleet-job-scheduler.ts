@@ -67,12 +67,12 @@ export class FleetJobScheduler {
     })
   }
 
-  register<Request>(kind: JobHandler<Request>): void {
-    this.#local.register(kind)
+  register<Request>(handler: JobHandler<Request>): void {
+    this.#local.register(handler)
   }
 
-  async start<Request>(kind: JobHandler<Request>, request: Request): Promise<ReadonlyJob> {
-    const job = await this.#local.start(kind, request)
+  async start<Request>(handler: JobHandler<Request>, request: Request): Promise<ReadonlyJob> {
+    const job = await this.#local.start(handler, request)
     await this.#store.changes.announce(TOPIC, [job.id])
     return job
   }
@@ -105,8 +105,8 @@ export class FleetJobScheduler {
     return [...(await this.#reader.items(id)).all()]
   }
 
-  async *events(id: string, leaving: AbortSignal): AsyncIterable<ReadonlyJobEvent> {
-    const signal = AbortSignal.any([leaving, this.#closing.signal])
+  async *events(id: string, cancelSignal: AbortSignal): AsyncIterable<ReadonlyJobEvent> {
+    const signal = AbortSignal.any([cancelSignal, this.#closing.signal])
     const journal = this.#journals.get(id)
     if (journal !== undefined && this.#findOwn(id)) {
       for await (const event of this.#local.events(id, signal)) if (journal.state !== 'lost') yield event

@@ -77,5 +77,5 @@ export interface FleetItemKind<K extends ItemKind> extends BucketRecordKind<K> {
   at(address: AddressByItemKind[K]): SharedVersionOperations
 }
 
-/** The table of kinds in a fleet; `server/startup/fleet.ts` fills it. */
+/** `createFleetServices` fills this table. */
 export type FleetItemKinds = { readonly [K in ItemKind]: FleetItemKind<K> }

@@ -48,16 +48,16 @@ interface Update {
  */
 export class FleetRepositorySource implements RepositorySource {
   readonly #parts: FleetRepositorySourceParts
-  readonly #shared: SharedGitTagStore
+  readonly #sharedTags: SharedGitTagStore
   readonly #bundles: SharedGitBundleStore
   readonly #bundleRemover: GitBundleRemover
   readonly #listings = new SingleFlight<string[]>()
 
   constructor(parts: FleetRepositorySourceParts) {
     this.#parts = parts
-    this.#shared = new SharedGitTagStore(parts)
+    this.#sharedTags = new SharedGitTagStore(parts)
     this.#bundleRemover = new GitBundleRemover(parts.store, parts.shutdown)
-    this.#bundles = new SharedGitBundleStore(parts, this.#shared, this.#bundleRemover)
+    this.#bundles = new SharedGitBundleStore(parts, this.#sharedTags, this.#bundleRemover)
   }
 
   /**
@@ -92,12 +92,12 @@ export class FleetRepositorySource implements RepositorySource {
   }
 
   async isShared(address: RepositoryAddress): Promise<boolean> {
-    return (await this.#shared.read(address).catch(skipInvalidRecord)) !== EMPTY_REPOSITORY_RECORD
+    return (await this.#sharedTags.read(address).catch(skipInvalidRecord)) !== EMPTY_REPOSITORY_RECORD
   }
 
   async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
     const { retryPolicy } = this.#parts.store
-    const list = (): Promise<string[]> => this.#shared.list(host)
+    const list = (): Promise<string[]> => this.#sharedTags.list(host)
     if (isRequired) return await this.#listings.run(host, () => retryPolicy.retryUntilOutageTimeout(list)).done
     try {
       return await retryPolicy.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, list)
@@ -150,7 +150,10 @@ export class FleetRepositorySource implements RepositorySource {
   }
 
   async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepositoryRecord> {
-    const seen = await this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#shared.read(address), signal)
+    const seen = await this.#parts.store.retryPolicy.retryUntilOutageTimeout(
+      () => this.#sharedTags.read(address),
+      signal,
+    )
     await this.#apply(address, seen)
     return seen
   }
@@ -168,7 +171,7 @@ export class FleetRepositorySource implements RepositorySource {
     if (request.accepted !== undefined)
       return (await this.#read(address, signal).catch(skipInvalidRecord)) ?? EMPTY_REPOSITORY_RECORD
     if (request.by === 'operator' || !(await gitStore.has(address))) return await this.#read(address, signal)
-    const seen = await store.retryPolicy.retryWithin(() => this.#shared.read(address))
+    const seen = await store.retryPolicy.retryWithin(() => this.#sharedTags.read(address))
     await this.#apply(address, seen)
     return seen
   }
@@ -205,7 +208,7 @@ export class FleetRepositorySource implements RepositorySource {
   async #options(update: Update): Promise<RepositoryUpdateOptions> {
     const { address, seen, accepted, wanted, signal } = update
     return {
-      releases: await this.#shared.merge(address, seen),
+      releases: await this.#sharedTags.merge(address, seen),
       accepted,
       wanted,
       signal,
@@ -218,7 +221,7 @@ export class FleetRepositorySource implements RepositorySource {
     const { store, renames } = this.#parts
     await renames.write(address, to)
     if (!isDeepStrictEqual(to, seen.renamedTo))
-      await store.retryPolicy.retryUntilOutageTimeout(() => this.#shared.rename(address, to), signal)
+      await store.retryPolicy.retryUntilOutageTimeout(() => this.#sharedTags.rename(address, to), signal)
   }
 
   /** Applies what other replicas have recorded. */
@@ -230,7 +233,7 @@ export class FleetRepositorySource implements RepositorySource {
   /** Returns the freed bytes. A pinned copy stays, and goes back into the bucket. */
   async #applyPurge(address: RepositoryAddress, seen: SharedRepositoryRecord): Promise<number> {
     const { store, shutdown: signal } = this.#parts
-    const result = await this.#shared.applyPurge(address, seen)
+    const result = await this.#sharedTags.applyPurge(address, seen)
     if (result !== 'kept') return result
     store.retryPolicy.runInBackground('put a pinned git repository back', this.#share({ address, seen, signal }))
     return 0
@@ -238,12 +241,12 @@ export class FleetRepositorySource implements RepositorySource {
 
   async #freeze({ address, seen, accepted, signal }: Update, proposed: ReleaseTagCommits): Promise<ReleaseTagCommits> {
     const { store, tags } = this.#parts
-    const add = (): Promise<SharedRepositoryRecord> => this.#shared.add(address, proposed, { seen, accepted })
+    const add = (): Promise<SharedRepositoryRecord> => this.#sharedTags.add(address, proposed, { seen, accepted })
     const record =
       accepted === undefined && hasAllReleaseTags(seen, proposed)
         ? seen
         : await store.retryPolicy.retryUntilOutageTimeout(add, signal)
-    const releases = new Map([...proposed, ...(await this.#shared.merge(address, record))])
+    const releases = new Map([...proposed, ...(await this.#sharedTags.merge(address, record))])
     await tags.write(address, releases)
     return releases
   }

@@ -19,7 +19,7 @@ export interface BucketRecordSummary<K extends BucketItemKind = BucketItemKind> 
   readonly otherBlobs: string[]
 }
 
-/** The records of one kind in the bucket. */
+/** Locates and summarizes the records of one kind, for the bucket index. */
 export interface BucketRecordKind<K extends BucketItemKind> {
   /** The bucket directory that contains these records. */
   readonly root: string

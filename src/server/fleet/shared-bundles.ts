@@ -24,7 +24,9 @@ type Contents = Pick<NonNullable<SharedRepositoryRecord['bundle']>, 'refs' | 're
 export interface BundleUploadOptions {
   /** The bucket's record when the update of the copy began. */
   readonly seen: SharedRepositoryRecord
-  /** An older bundle is replaced if any ref differs. A newer bundle is replaced only if it lacks a release. */
+  /**
+   * From this age on, a bundle is replaced if any ref differs. Until then, it is replaced only if it lacks a release.
+   */
   readonly maxAgeMs: number
   readonly signal: AbortSignal
 }
@@ -32,16 +34,16 @@ export interface BundleUploadOptions {
 /** One bundle of each repository in the bucket, for replicas that are new, sealed, or cut off from the origin. */
 export class SharedGitBundleStore {
   readonly #parts: FleetRepositorySourceParts
-  readonly #shared: SharedGitTagStore
+  readonly #sharedTags: SharedGitTagStore
   readonly #remover: GitBundleRemover
   /** By repository, the digest of the last bundle that had nothing new for the local copy. */
   readonly #known = new LRUCache<string, string>({ max: 10_000 })
   readonly #serial = new KeyedMutex()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 
-  constructor(parts: FleetRepositorySourceParts, shared: SharedGitTagStore, remover: GitBundleRemover) {
+  constructor(parts: FleetRepositorySourceParts, sharedTags: SharedGitTagStore, remover: GitBundleRemover) {
     this.#parts = parts
-    this.#shared = shared
+    this.#sharedTags = sharedTags
     this.#remover = remover
   }
 
@@ -89,7 +91,7 @@ export class SharedGitBundleStore {
 
   async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: BundleUploadOptions): Promise<boolean> {
     const { gitStore, store } = this.#parts
-    const record = await this.#shared.read(address)
+    const record = await this.#sharedTags.read(address)
     if (record.purged !== seen.purged || !(await gitStore.has(address))) return false
     const own = summarizeRefs(await gitStore.commits(address, signal), record)
     const { bundle } = record

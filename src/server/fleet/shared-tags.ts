@@ -55,8 +55,8 @@ export interface FleetRepositorySourceParts extends RepositorySourceParts {
 }
 
 /**
- * The frozen tags of a fleet. The first replica to fetch a tag decides its commit. Every method makes one attempt, and
- * throws MirrorError `BUCKET_*` or `STORAGE_*`.
+ * The frozen tags of a fleet. The first replica to fetch a tag's commit freezes the tag for all. Every method makes one
+ * attempt, and throws MirrorError `BUCKET_*` or `STORAGE_*`.
  */
 export class SharedGitTagStore {
   readonly #parts: FleetRepositorySourceParts

@@ -20,19 +20,19 @@ const SharedTrustSchema = ProviderTrustRecord.nullable()
  */
 export class SharedProviderTrust implements ChangeFeedFollower {
   readonly #store: FleetStore
-  readonly #cachedProviders: ProviderStore
+  readonly #providerStore: ProviderStore
 
-  constructor(store: FleetStore, cachedProviders: ProviderStore) {
+  constructor(store: FleetStore, providerStore: ProviderStore) {
     this.#store = store
-    this.#cachedProviders = cachedProviders
+    this.#providerStore = providerStore
     store.changes.follow('trust', this)
   }
 
   /** Copies the fleet's record, if this replica has none. */
   async pull(address: ProviderAddress): Promise<void> {
-    if ((await this.#cachedProviders.findTrust(address)) !== undefined) return
+    if ((await this.#providerStore.findTrust(address)) !== undefined) return
     const shared = await this.#store.records.read(keyOf(address), SharedTrustSchema)
-    if (shared) await this.#cachedProviders.saveTrust(address, shared)
+    if (shared) await this.#providerStore.saveTrust(address, shared)
   }
 
   /**
@@ -41,7 +41,7 @@ export class SharedProviderTrust implements ChangeFeedFollower {
    */
   async push(address: ProviderAddress, release: ReleaseRecord): Promise<void> {
     if (isUnsigned(release)) return
-    const own = await this.#cachedProviders.findTrust(address)
+    const own = await this.#providerStore.findTrust(address)
     await this.#store.records.update(keyOf(address), SharedTrustSchema, (shared) => (shared ? undefined : own), {
       repair: true,
     })
@@ -71,11 +71,11 @@ export class SharedProviderTrust implements ChangeFeedFollower {
   async changed(name: string): Promise<void> {
     const address = parseProviderAddressText(name)
     if ((await this.#store.records.read(keyOf(address), SharedTrustSchema)) === null)
-      await this.#cachedProviders.deleteTrust(address)
+      await this.#providerStore.deleteTrust(address)
   }
 
   async changedAll(): Promise<void> {
-    for await (const address of this.#cachedProviders.records.providers())
+    for await (const address of this.#providerStore.records.providers())
       await this.changed(formatProviderAddress(address)).catch(skipInvalidRecord)
   }
 }

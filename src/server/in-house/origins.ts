@@ -102,12 +102,12 @@ export class InHouseOriginSet {
     }
     return () => {
       for (const [host, origin] of opened) {
-        const watch = this.#parts.states.getRecorder(host)
+        const healthRecorder = this.#parts.states.getRecorder(host)
         const { providers, modules } = origin
         opened.set(host, {
           ...origin,
-          providers: trackProviderUpstreamHealth(providers, watch),
-          modules: trackModuleUpstreamHealth(modules, watch),
+          providers: trackProviderUpstreamHealth(providers, healthRecorder),
+          modules: trackModuleUpstreamHealth(modules, healthRecorder),
         })
         this.#starting = this.#starting.then(() =>
           Promise.all([origin.start(), this.#recordWorkingKeyFile(host, config)]),

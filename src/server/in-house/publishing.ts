@@ -28,7 +28,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
     item: ItemScope,
     body: AsyncIterable<Uint8Array>,
     {
-      signal: leaving,
+      signal: cancelSignal,
       authorize,
       force,
     }: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
@@ -42,7 +42,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
     if (item.kind === 'module') {
       for (const hostname of origin.moduleHosts) authorize(formatModuleAddress({ ...item.address, hostname }))
     }
-    const signal = AbortSignal.any([leaving, shutdown])
+    const signal = AbortSignal.any([cancelSignal, shutdown])
     const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
     const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
     await dispatchByItemKind(kinds, item)

@@ -48,8 +48,8 @@ export class AccessControl {
   readonly #fleet: FleetServices | undefined
   /** For times that one replica writes and another one reads. */
   readonly #sharedNow: () => number
-  readonly #history: VersionDateStore
-  readonly #releaseDates: VersionProvenanceLookup
+  readonly #versionDates: VersionDateStore
+  readonly #provenance: VersionProvenanceLookup
   readonly #violations: PolicyViolationReporter
   #views: Views = new Map()
   #proxies = new TrustedProxies([])
@@ -71,8 +71,8 @@ export class AccessControl {
     this.#fleet = fleet
     this.#sharedNow = now
     this.sessions = new SessionCookieSigner({ keys: () => this.#callers?.sessionKeys ?? [], now })
-    this.#history = new VersionDateStore({ records: dataDirectory.records, fleet: sharedHistory, now, log })
-    this.#releaseDates = new VersionProvenanceLookup({ history: this.#history, kinds, sources, shutdown, now })
+    this.#versionDates = new VersionDateStore({ records: dataDirectory.records, fleet: sharedHistory, now, log })
+    this.#provenance = new VersionProvenanceLookup({ history: this.#versionDates, kinds, sources, shutdown, now })
     this.#violations = new PolicyViolationReporter({ observer: metrics.access, now, log })
   }
 
@@ -139,16 +139,16 @@ export class AccessControl {
     findBefore: () => Promise<OriginVersionList | undefined>,
   ): Promise<void> {
     if (!this.#hasMinimumAge) return
-    await this.#history.observe(address, list, await findBefore())
+    await this.#versionDates.observe(address, list, await findBefore())
     // The dates of an in-house origin are those of its files, which a restore or a new checkout resets.
     const isInHouse = this.#infrastructure.inHouse.has(address.slice(0, address.indexOf('/')))
-    if (isInHouse) await this.#history.keepFirstDates(address, list)
+    if (isInHouse) await this.#versionDates.keepFirstDates(address, list)
   }
 
   /** The date from which an item's age counts. Without a minimum age policy, only the registry's date is reliable. */
   async findReleaseDate(id: ItemVersion): Promise<number | undefined> {
-    if (!this.#hasMinimumAge) return await this.#releaseDates.findPublished(id)
-    return (await this.#releaseDates.find(id, [id.version]))[0]?.releasedAt || undefined
+    if (!this.#hasMinimumAge) return await this.#provenance.findPublished(id)
+    return (await this.#provenance.find(id, [id.version]))[0]?.releasedAt || undefined
   }
 
   /** True if a policy has a minimum age, but this mirror has no date for the item and cannot request one. */
@@ -162,7 +162,7 @@ export class AccessControl {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async recordReleaseDate(address: string, version: Version, at: number): Promise<void> {
-    const history = this.#history
+    const history = this.#versionDates
     if (!(await history.get(address)).published[version]) await history.setPublished(address, version, at)
   }
 
@@ -173,7 +173,7 @@ export class AccessControl {
 
   /** Waits until no origin is being queried for dates. */
   async idle(): Promise<void> {
-    await this.#releaseDates.idle()
+    await this.#provenance.idle()
   }
 
   #createViews(config: Config): Views {
@@ -196,7 +196,7 @@ export class AccessControl {
     })
     const { sources } = this.#infrastructure
     const filter = new PolicyFilter(policies, {
-      provenance: this.#releaseDates,
+      provenance: this.#provenance,
       report: this.#violations,
       sources,
       now: this.#sharedNow,

@@ -74,12 +74,12 @@ export function createAdminOperations(
   const jobs =
     fleet?.jobs ?? new JobScheduler({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
   const activity = startActivity(mirror)
-  const policyReview = createPolicyReview(mirror)
+  const policyReview = createPolicyExplainer(mirror)
   const restorer = new LostFileRestorer(parts)
   const wanted = openWantedList(mirror)
   const listing = new CacheListing(parts)
   const pinSets = new PinSetOperations({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile })
-  const warm = createWarm(mirror, policyReview, pinSets)
+  const warm = createCacheWarmer(mirror, policyReview, pinSets)
   const localRefresh = new OriginRefresher(parts)
   const refresh = fleet?.shareRefresh(localRefresh) ?? localRefresh
   const localPurge = new CachePurger(parts)
@@ -208,7 +208,7 @@ function startActivity({ config, fleet, state, metrics, now, log }: AssembledMir
   return activity
 }
 
-function createPolicyReview({ access, inventory, usage, kinds, git, now }: AssembledMirror): PolicyExplainer {
+function createPolicyExplainer({ access, inventory, usage, kinds, git, now }: AssembledMirror): PolicyExplainer {
   return new PolicyExplainer({
     views: () => access.views,
     kinds,
@@ -224,7 +224,11 @@ function createPolicyReview({ access, inventory, usage, kinds, git, now }: Assem
   })
 }
 
-function createWarm(mirror: AssembledMirror, policyReview: PolicyExplainer, pinSets: PinSetOperations): CacheWarmer {
+function createCacheWarmer(
+  mirror: AssembledMirror,
+  policyReview: PolicyExplainer,
+  pinSets: PinSetOperations,
+): CacheWarmer {
   const { config, inventory, fleet, access, git } = mirror
   return new CacheWarmer({
     ...mirror,

@@ -26,10 +26,10 @@ export async function openFleetStore(
 ): Promise<FleetStore> {
   const { config, state, blobs, metrics, shutdown, log } = parts
   const observer = new BucketMetrics(metrics.registry)
-  const location = await resolveBucketLocation(shared, config.upstream, process.env)
+  const connection = await resolveBucketLocation(shared, config.upstream, process.env)
   await using opened = new AsyncDisposableStack()
   const store = new FleetStore({
-    bucket: openS3Bucket(location, { observer, maxIdleMs: shared.outageTimeout }),
+    bucket: openS3Bucket(connection, { observer, maxIdleMs: shared.outageTimeout }),
     keys: new FleetKeyring(shared.key),
     timing: shared,
     state: state.records,

@@ -68,7 +68,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
   readonly #named = new Map<string, Origin>()
   readonly #sites = new Map<MirroredProgram, ProviderUpstream>()
   #matched = this.#createMatched()
-  readonly #repositories = new Map<string, GitFetcher>()
+  readonly #gitFetchers = new Map<string, GitFetcher>()
 
   private constructor(parts: OriginUpstreamPoolParts, clients: OriginClientPool) {
     this.#parts = parts
@@ -106,7 +106,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
       this.#named.clear()
       this.#sites.clear()
       this.#matched = this.#createMatched()
-      this.#repositories.clear()
+      this.#gitFetchers.clear()
     }
   }
 
@@ -160,10 +160,10 @@ export class OriginUpstreamPool implements AsyncDisposable {
       networkMirror === undefined || services['modules.v1'] !== undefined
         ? new RegistryModuleUpstream({ client, discovery, sources: this.#sources(options, client) })
         : noModules(hostname, networkMirror)
-    const watch = states.getRecorder(hostname)
+    const healthRecorder = states.getRecorder(hostname)
     const origin = {
-      upstream: trackProviderUpstreamHealth(upstream, watch),
-      modules: trackModuleUpstreamHealth(modules, watch),
+      upstream: trackProviderUpstreamHealth(upstream, healthRecorder),
+      modules: trackModuleUpstreamHealth(modules, healthRecorder),
       client,
     }
     const cache = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
@@ -220,7 +220,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
 
   /** The git client for a host in the `git` section. It connects only to this host, or to its `url`. */
   getGitFetcher(host: string): GitFetcher {
-    const known = this.#repositories.get(host)
+    const known = this.#gitFetchers.get(host)
     if (known !== undefined) return known
     const { config, workspaces } = this.#parts
     const settings = config.git[host]
@@ -229,13 +229,13 @@ export class OriginUpstreamPool implements AsyncDisposable {
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
     const options = this.clients.optionsFor(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
     const credentials = buildGitCredentials(options, config)
-    const repositories = createOriginGitFetcher(options, {
+    const fetcher = createOriginGitFetcher(options, {
       credentials,
       workspaces,
       limits: getModuleSizeLimits(config),
     })
-    this.#repositories.set(host, repositories)
-    return repositories
+    this.#gitFetchers.set(host, fetcher)
+    return fetcher
   }
 
   readonly withClient: OriginClientPool['withClient'] = (...request) => this.clients.withClient(...request)

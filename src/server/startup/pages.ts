@@ -44,10 +44,10 @@ export function createPublicPages(
     hasRepositories: listsAll() && git !== undefined,
     programs: createClientProfile(config, view).programs ?? [],
   })
-  const siteFor = (visit: BrowsePageRequest): PublicSiteInfo => {
+  const siteFor = (request: BrowsePageRequest): PublicSiteInfo => {
     // Relative links work under every name and path prefix of the mirror.
-    const root = '../'.repeat(visit.url.pathname.split('/').length - 2) || './'
-    return { ...stateFor(visit), auth: visit.auth, root }
+    const root = '../'.repeat(request.url.pathname.split('/').length - 2) || './'
+    return { ...stateFor(request), auth: request.auth, root }
   }
   const viewerOf = ({ allowsOrigin, filter }: CallerPolicyView): CatalogViewer => ({
     allowsOrigin: (host) =>
@@ -58,26 +58,26 @@ export function createPublicPages(
     filter,
   })
   return {
-    setup: (visit) =>
+    setup: (request) =>
       createSetupPageRenderer({
-        ...stateFor(visit),
-        origins: origins().filter(({ host }) => visit.view.allowsOrigin(host as Hostname)),
+        ...stateFor(request),
+        origins: origins().filter(({ host }) => request.view.allowsOrigin(host as Hostname)),
         caPem: () => identity?.caPem?.(),
-        identities: config.auth && identitiesShownTo(visit, config.auth),
-        gitHosts: createClientProfile(config, visit.view).git,
+        identities: config.auth && identitiesShownTo(request, config.auth),
+        gitHosts: createClientProfile(config, request.view).git,
         servesInstaller: config.installer.enabled,
         manual: manual.pages,
-      })(visit),
-    catalog: async (visit) =>
+      })(request),
+    catalog: async (request) =>
       await renderCatalogPage({
-        ...visit,
-        site: siteFor(visit),
+        ...request,
+        site: siteFor(request),
         catalog,
-        viewer: viewerOf(visit.view as CallerPolicyView),
+        viewer: viewerOf(request.view as CallerPolicyView),
         listsAll: listsAll(),
         now: mirror.now(),
       }),
-    manual: (path, visit) => renderManualPage(manual, path, siteFor(visit), visit.url),
+    manual: (path, request) => renderManualPage(manual, path, siteFor(request), request.url),
     signIn: renderPublicSignInPage,
   }
 }

@@ -15,7 +15,10 @@ export interface ServerOptions {
   readonly now?: () => number
   /** Wraps the blob store; tests inject faults. */
   readonly wrapBlobs?: (blobs: BlobStore) => BlobStore
-  /** Overrides how long a request waits for an origin before it gets the cached response. Tests wait longer. */
+  /**
+   * Overrides how long a request waits for an origin before it gets the cached response, unless it returns undefined.
+   * Tests wait longer.
+   */
   readonly staleAfterMs?: () => number | undefined
   /** Ends a start that is still importing its seed. */
   readonly interrupt?: AbortSignal

@@ -162,7 +162,10 @@ async function findStateLock({ dataDir, stateDir }: Config): Promise<string | fa
   return (await realpath(enclosing)) === (await realpath(dataDir)) ? false : enclosing
 }
 
-/** A sealed mirror without a bucket evicts nothing, because only operators can add files to it. */
+/**
+ * A sealed mirror without a bucket evicts nothing, because only operators can add files to it. A sealed replica does
+ * evict, because it can copy files from the bucket again.
+ */
 function createSpace(
   { config, metrics, wrapBlobs, shutdown, log }: StorageParts,
   dataDirectory: DataDirectory,

@@ -40,8 +40,8 @@ export function createExportImportOperations(
     ledger: mirror.space.ledger,
     mayEvict: fleet !== undefined,
   }
-  const listAvailable = async (leaving: AbortSignal): Promise<string[]> => {
-    const signal = AbortSignal.any([leaving, AbortSignal.timeout(INVENTORY_MS)])
+  const listAvailable = async (cancelSignal: AbortSignal): Promise<string[]> => {
+    const signal = AbortSignal.any([cancelSignal, AbortSignal.timeout(INVENTORY_MS)])
     await inventory.whenComplete(signal)
     const shared = await fleet?.inventory.contents(signal)
     const published = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
@@ -51,14 +51,14 @@ export function createExportImportOperations(
   const runImport = async (archive: AsyncIterable<Uint8Array>, layout: 'export' | 'mirror', signal: AbortSignal) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
-    const review = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
-    const { exports, directories } = createImports(mirror, review)
+    const impactReporter = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
+    const { exports, directories } = createImporters(mirror, impactReporter)
     const items = await (layout === 'export'
       ? exports.importArchive(mirror.view, archive, signal)
       : directories.importFiles(mirror.view, readTarEntries(archive, damagedTarError), signal))
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
-    return { items, ...(await review.finish(items)) }
+    return { items, ...(await impactReporter.finish(items)) }
   }
   return {
     isImporting: () => runningImports > 0,
@@ -72,8 +72,8 @@ export function createExportImportOperations(
       pack: packExportArchive,
     }),
     import: {
-      async importArchive(archive, leaving, { layout, signature, onVerified }) {
-        const signal = AbortSignal.any([leaving, shutdown])
+      async importArchive(archive, cancelSignal, { layout, signature, onVerified }) {
+        const signal = AbortSignal.any([cancelSignal, shutdown])
         const verify = await prepareExportVerification(config, { layout, signature }, new Date(mirror.now()))
         if (verify === undefined) return await runImport(archive, layout, signal)
         // The copy is what is verified and imported, so that the source cannot change in between.
@@ -89,12 +89,12 @@ export function createExportImportOperations(
 /**
  * Creates the importers for one export or `providers mirror` directory. A reload can change the next import's limits.
  */
-function createImports(mirror: AssembledMirror, review: ImportImpactReporter) {
+function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactReporter) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
     await inHouse.assertImportable(item)
     mirror.usage.touch(toImportUsageKey(stripPlatformFromName(formatItemName(item))), 0)
-    await review.beforeVersion(item)
+    await impactReporter.beforeVersion(item)
   }
   const exports = new CacheImporter({
     ...mirror,
@@ -102,7 +102,7 @@ function createImports(mirror: AssembledMirror, review: ImportImpactReporter) {
     repositories: git && {
       async import(address, bundle) {
         mirror.usage.touch(toImportUsageKey(formatRepositoryAddress(address)), 0)
-        await review.beforeRefs(formatRepositoryAddress(address))
+        await impactReporter.beforeRefs(formatRepositoryAddress(address))
         return await git.operations.import(address, bundle)
       },
     },

@@ -16,7 +16,8 @@ export interface RecordStore {
    */
   get(key: RecordKey): Promise<unknown>
   /**
-   * Writes a document atomically and durably. After a crash, either the old or the new document is complete.
+   * Writes or replaces a document atomically and durably. After a crash, either the old or the new document is
+   * complete.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
   put(key: RecordKey, document: unknown): Promise<void>

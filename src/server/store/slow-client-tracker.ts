@@ -5,7 +5,7 @@ const MIN_BYTES_PER_SECOND = 100_000
 /** How long a client may stall. Socket buffers report the progress of a steady client only in bursts. */
 const MAX_CREDIT_MS = 15_000
 
-/** One client that a blob is sent to. Dispose of it when the transfer ends. */
+/** Counts the bytes of a blob that are sent to one client. Dispose of it when the transfer ends. */
 export interface BlobDownloadClient extends Disposable {
   sent(bytes: number): void
 }

@@ -97,7 +97,8 @@ export class BucketRetryPolicy {
   }
 
   /**
-   * For archives, which clients wait for indefinitely: retries `work` while the bucket is unavailable.
+   * For archives, which clients wait for indefinitely: retries `work` while the bucket is unavailable, for up to
+   * `outageTimeoutMs`.
    * @throws the last error of `work`; the signal's abort reason
    */
   async retryUntilOutageTimeout<T>(work: () => Promise<T>, signal = this.#parts.shutdown): Promise<T> {

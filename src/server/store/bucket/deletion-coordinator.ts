@@ -74,8 +74,8 @@ export class BucketDeletionCoordinator {
   }
 
   /**
-   * Waits until none of the names is announced. `limitMs` applies because a killed replica's announcement lasts for
-   * days.
+   * Waits until none of the names is announced, but at most `limitMs`, because a killed replica's announcement lasts
+   * for days.
    */
   async waitFor(names: readonly string[], limitMs: number): Promise<void> {
     const until = performance.now() + limitMs

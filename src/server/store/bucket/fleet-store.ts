@@ -60,7 +60,7 @@ export class FleetStore implements AsyncDisposable {
 
   constructor(parts: FleetStoreParts) {
     const { bucket, keys, timing, state, observer, shutdown, log } = parts
-    const known = new RecordGenerationTracker(state, log)
+    const generations = new RecordGenerationTracker(state, log)
     this.#parts = parts
     this.bucket = bucket
     this.keys = keys
@@ -69,7 +69,7 @@ export class FleetStore implements AsyncDisposable {
     this.records = new SignedRecordStore({
       bucket,
       keys,
-      known,
+      known: generations,
       assertUsable: () => this.#assertUsable(),
       observer,
       log,

@@ -63,8 +63,8 @@ interface S3Options {
 }
 
 /** Makes no request yet. The caller disposes of the bucket. */
-export function openS3Bucket(location: S3Location, options: S3Options = {}): Bucket {
-  return new S3Bucket(location, options)
+export function openS3Bucket(connection: S3Location, options: S3Options = {}): Bucket {
+  return new S3Bucket(connection, options)
 }
 
 class S3Bucket implements Bucket {
@@ -82,9 +82,9 @@ class S3Bucket implements Bucket {
   /** When the first request since the last sign of life started. */
   #unresponsiveSince: number | undefined
 
-  constructor(location: S3Location, { observer, maxIdleMs = Infinity }: S3Options) {
-    const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = location
-    const client = createS3Client(location)
+  constructor(connection: S3Location, { observer, maxIdleMs = Infinity }: S3Options) {
+    const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = connection
+    const client = createS3Client(connection)
     const [name = '', ...directories] = bucket.split('/').filter((part) => part !== '')
     this.name = endpoint === undefined ? bucket : `${bucket} at ${endpoint}`
     this.#client = client
@@ -263,11 +263,15 @@ class S3Bucket implements Bucket {
     return this.#request('read', send, signal)
   }
 
-  async #request<T>(operation: S3Operation, send: (request: Request) => Promise<T>, leaving?: AbortSignal): Promise<T> {
+  async #request<T>(
+    operation: S3Operation,
+    send: (request: Request) => Promise<T>,
+    cancelSignal?: AbortSignal,
+  ): Promise<T> {
     const ended = new AbortController()
     const silentMs = Math.min(IDLE_TIMEOUT_MS[operation], this.#maxIdleMs)
     const timer = setTimeout(() => ended.abort(), silentMs)
-    const abortSignal = AbortSignal.any([ended.signal, this.#closed.signal, ...(leaving ? [leaving] : [])])
+    const abortSignal = AbortSignal.any([ended.signal, this.#closed.signal, ...(cancelSignal ? [cancelSignal] : [])])
     const restartTimeout = (): void => void timer.refresh()
     const onChunk = (): void => {
       restartTimeout()
@@ -292,7 +296,7 @@ class S3Bucket implements Bucket {
       const isTimedOut = ended.signal.aborted
       if (!isTimedOut) this.#unresponsiveSince = undefined
       ended.abort()
-      leaving?.throwIfAborted()
+      cancelSignal?.throwIfAborted()
       if (isMirrorError(error)) throw error
       const step = hasCredentials ? operation : 'getting credentials'
       const explained = isTimedOut

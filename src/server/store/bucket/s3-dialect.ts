@@ -12,7 +12,10 @@ export class S3Dialect {
   #needsChecksum = false
   #etagForm: 'as given' | 'unquoted' | undefined
 
-  /** Sends an upload, and retries if the server requests a checksum or a pause. `read` restarts the content. */
+  /**
+   * Sends an upload, and retries if the server requests a checksum or a pause. Each call of `read` returns the content
+   * from its start.
+   */
   async upload<T>(
     read: () => Iterable<string> | AsyncIterable<Uint8Array>,
     send: (checksum: { ContentMD5?: string }) => Promise<T>,

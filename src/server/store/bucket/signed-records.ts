@@ -79,7 +79,7 @@ export class SignedRecordStore {
   /**
    * Creates or changes a record atomically, and returns the result. `change` returns undefined to leave the record
    * unchanged. After a conflict, `change` runs again, possibly on its own result. With `repair`, an invalid record
-   * counts as absent: use it only for an operator's decisions.
+   * counts as absent: use it only for an operator's decisions, or for records that are safe to rebuild.
    * @throws MirrorError `BUCKET_RECORD_INVALID`; the errors of `change`
    */
   async update<T>(

@@ -4,8 +4,8 @@ import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories
 import { TempFile } from './temp-file.ts'
 
 /**
- * Writes a file atomically and durably: after a crash, either the old or the new content is complete. Creates parent
- * directories. Throws plain system errors, which the stores convert.
+ * Writes or replaces a file atomically and durably: after a crash, either the old or the new content is complete.
+ * Creates parent directories. Throws plain system errors, which the stores convert.
  */
 export async function writeFileDurably(
   directories: DurableDirectoryTree,
