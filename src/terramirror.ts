@@ -13,7 +13,7 @@ import { listInheritedDescriptors } from './base/runtime/inheritance.ts'
 const MIN_NODE_VERSION = 24
 /**
  * The thread pool serves files and DNS lookups. An unanswered lookup blocks a thread for many seconds, and lookups may
- * use half of the pool. The size is read when the first thread starts, so it is set before anything is loaded.
+ * use half of the pool. The size is read when the first thread starts, so it is set before anything else is loaded.
  */
 const THREADS = '32'
 /** These commands pass the environment and the descriptors on to another program, so nothing is added to them. */

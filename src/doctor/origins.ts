@@ -17,7 +17,7 @@ import { checkRegistryProtocol } from './registry.ts'
 const CONNECT_MS = 8_000
 
 /** A provider of each public registry that every mirror may request. */
-const WELL_KNOWN: Readonly<Record<string, string>> = {
+const WELL_KNOWN_PROVIDERS: Readonly<Record<string, string>> = {
   'registry.terraform.io': 'hashicorp/null',
   'registry.opentofu.org': 'hashicorp/null',
 }
@@ -99,7 +99,7 @@ async function chooseProvider(
   const named = providers.map(parseProviderAddressText).find((each) => each.hostname === hostname)
   const address = named ?? (await findAnyCachedPackage(config.dataDir, log, hostname))?.address
   if (address !== undefined) return `${address.namespace}/${address.type}`
-  return WELL_KNOWN[hostname]
+  return WELL_KNOWN_PROVIDERS[hostname]
 }
 
 async function checkOrigin(

@@ -23,10 +23,10 @@ export interface RegistryCheckInputs {
 
 /** Checks discovery, a version list, one download's metadata, and the signed SHA256SUMS, as the mirror does. */
 export async function checkRegistryProtocol(
-  probe: RegistryCheckInputs,
+  inputs: RegistryCheckInputs,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const { origin, upstream, provider } = probe
+  const { origin, upstream, provider } = inputs
   const { hostname } = origin
   const report = createFindingFactory(`origin ${hostname}: versions`)
   // If no provider is known, the response for hashicorp/null at least shows whether this is a registry.
@@ -63,7 +63,7 @@ export async function checkRegistryProtocol(
     return [report.problem(getErrorMessage(error), getRemedy(error, hostname))]
   }
   const found = report.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
-  return [found, await checkRelease(probe, { address, listed }, signal)]
+  return [found, await checkRelease(inputs, { address, listed }, signal)]
 }
 
 async function checkRelease(

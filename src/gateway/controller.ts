@@ -32,9 +32,9 @@ export class GatewayController implements AsyncDisposable {
   isReady = false
 
   readonly #parts: GatewayControllerParts
-  readonly #watches: KubeWatchCache
-  readonly #writer: KubeWriteQueue
-  readonly #certificates: ListenerCertificateIssuer
+  readonly #watchCache: KubeWatchCache
+  readonly #writeQueue: KubeWriteQueue
+  readonly #certificateIssuer: ListenerCertificateIssuer
   readonly #running: Promise<void>
   #change = Promise.withResolvers<void>()
   #isStopping = false
@@ -43,9 +43,9 @@ export class GatewayController implements AsyncDisposable {
   constructor(parts: GatewayControllerParts) {
     const { client, log, settings } = parts
     this.#parts = parts
-    this.#watches = new KubeWatchCache({ client, log, onChange: () => this.#change.resolve() })
-    this.#writer = new KubeWriteQueue(client, log)
-    this.#certificates = new ListenerCertificateIssuer(settings)
+    this.#watchCache = new KubeWatchCache({ client, log, onChange: () => this.#change.resolve() })
+    this.#writeQueue = new KubeWriteQueue(client, log)
+    this.#certificateIssuer = new ListenerCertificateIssuer(settings)
     this.#running = this.#run()
   }
 
@@ -53,8 +53,8 @@ export class GatewayController implements AsyncDisposable {
     this.#isStopping = true
     this.#change.resolve()
     await this.#running
-    this.#watches[Symbol.dispose]()
-    this.#writer[Symbol.dispose]()
+    this.#watchCache[Symbol.dispose]()
+    this.#writeQueue[Symbol.dispose]()
   }
 
   async #run(): Promise<void> {
@@ -74,10 +74,10 @@ export class GatewayController implements AsyncDisposable {
 
   async #reconcileOnce(): Promise<void> {
     const { settings, dataPlane, log } = this.#parts
-    const read = await this.#watches.read((reader) => this.#plan(readClusterSnapshot(reader, settings)))
+    const read = await this.#watchCache.read((reader) => this.#plan(readClusterSnapshot(reader, settings)))
     if (read !== undefined) await dataPlane.apply(read.result.table)
     // With an outdated view, this replica would undo the work of the other one.
-    this.#writer.replace(read === undefined || read.isStale ? [] : read.result.writes)
+    this.#writeQueue.replace(read === undefined || read.isStale ? [] : read.result.writes)
     if (read === undefined) return
 
     const missing = read.result.missingCrds.join(', ')
@@ -91,7 +91,7 @@ export class GatewayController implements AsyncDisposable {
     const { settings } = this.#parts
     const date = new Date()
     const hostnames = listHostnamesNeedingCertificates(listManagedGateways(cluster, settings.controllerName))
-    const generated = await this.#certificates.update(cluster, hostnames, date)
+    const generated = await this.#certificateIssuer.update(cluster, hostnames, date)
     const now = date.toISOString().replace(/\.\d+/, '')
     const { table, writes } = reconcileGateways({ cluster, settings, generated: generated.certificates, now })
     return { table, writes: [...generated.writes, ...writes], missingCrds: cluster.missingCrds }

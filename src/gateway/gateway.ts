@@ -25,11 +25,11 @@ export interface GatewayOptions extends Omit<GatewaySettings, 'namespace'> {
  */
 export async function runGateway(options: GatewayOptions, stopped: Promise<unknown>): Promise<void> {
   const log = createLog({ level: options.logLevel, format: 'auto' }, process.stderr)
-  const access = await loadKubeConnectionConfig(options.kubeconfig, process.env)
-  const settings = { ...options, namespace: options.namespace ?? access.namespace }
+  const connectionConfig = await loadKubeConnectionConfig(options.kubeconfig, process.env)
+  const settings = { ...options, namespace: options.namespace ?? connectionConfig.namespace }
 
   await using parts = new AsyncDisposableStack()
-  const client = parts.use(new KubeApiClient(access))
+  const client = parts.use(new KubeApiClient(connectionConfig))
   const dataPlane = parts.adopt(new GatewayDataPlane(options.listenAddress, log), (plane) => plane.close(STOP_GRACE_MS))
   const controller = parts.use(new GatewayController({ settings, client, dataPlane, log }))
   parts.use(await serveProbes(controller, options))

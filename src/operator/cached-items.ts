@@ -55,7 +55,7 @@ export function toItemJsonRow(row: MatchingCachedItems['items'][number]): object
 }
 
 /**
- * Fetches all matching cached items. With `published`, includes uncached in-house items.
+ * With `published`, includes uncached in-house items.
  * @throws CommandError
  */
 export async function fetchCachedItems(

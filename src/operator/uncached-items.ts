@@ -21,7 +21,7 @@ export async function isUncachedInHouseItemError(
   return listed?.items.some(({ cachedAt }) => cachedAt === null) === true
 }
 
-/** Sends a request that needs a cached copy. If `args` name a listed but uncached version, fetches it and retries. */
+/** Sends a request that needs a cached copy. If `args` name an uncached in-house version, fetches it and retries. */
 export async function warmAndRetryIfUncached<T>(
   client: AdminClient,
   args: readonly string[],

@@ -17,7 +17,7 @@ export interface AccessCheckInputs {
   readonly clientUrl: URL | undefined
 }
 
-interface AccessContext extends DoctorContext {
+interface AuthCheckContext extends DoctorContext {
   /** Queries the issuers once for all checks. */
   readonly identities: () => Promise<readonly IdentityCheckResult[]>
 }
@@ -37,7 +37,7 @@ export function createAccessChecks(inputs: AccessCheckInputs, common: DoctorCont
 
 async function checkByConfiguration(
   { given, routes }: AccessCheckInputs,
-  context: AccessContext,
+  context: AuthCheckContext,
 ): Promise<DoctorFinding[]> {
   const identities = await context.identities()
   const all = [given, ...routes.map(({ token }) => token)].filter((token) => token !== undefined)
@@ -48,7 +48,7 @@ async function checkByConfiguration(
 
 async function tryGivenToken(
   inputs: AccessCheckInputs,
-  context: AccessContext,
+  context: AuthCheckContext,
   signal: AbortSignal,
 ): Promise<DoctorFinding[]> {
   const { given: token, routes, clientUrl: mirror = routes[0]?.mirror } = inputs
@@ -63,7 +63,7 @@ async function tryGivenToken(
 
 async function tryRoutes(
   routes: readonly ClientRouteToMirror[],
-  context: AccessContext,
+  context: AuthCheckContext,
   signal: AbortSignal,
 ): Promise<DoctorFinding[]> {
   const distinct = uniqueBy(routes, ({ mirror, token, label }) => `${mirror.href} ${token?.value ?? label}`)
@@ -81,7 +81,7 @@ async function tryRoutes(
 
 async function tryToken(
   attempt: TokenSignInAttempt,
-  context: AccessContext,
+  context: AuthCheckContext,
   signal: AbortSignal,
 ): Promise<DoctorFinding> {
   const { finding, login } = await trySignInWithToken(attempt, context, signal)

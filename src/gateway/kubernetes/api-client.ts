@@ -35,13 +35,13 @@ export interface KubeApiRequest {
 
 /** JSON requests to the Kubernetes API. Disposing it aborts those that are still running. */
 export class KubeApiClient implements AsyncDisposable {
-  readonly #access: KubeConnectionConfig
+  readonly #config: KubeConnectionConfig
   readonly #agent: Agent
 
-  constructor(access: KubeConnectionConfig) {
-    this.#access = access
+  constructor(config: KubeConnectionConfig) {
+    this.#config = config
     // With one connection for each watch, a dead connection stalls nothing else.
-    this.#agent = new Agent({ connect: access.tls, allowH2: false, headersTimeout: REQUEST_TIMEOUT_MS })
+    this.#agent = new Agent({ connect: config.tls, allowH2: false, headersTimeout: REQUEST_TIMEOUT_MS })
   }
 
   /**
@@ -75,8 +75,8 @@ export class KubeApiClient implements AsyncDisposable {
     { method, path, body }: KubeApiRequest,
     limits: { bodyTimeout: number; signal?: AbortSignal },
   ): Promise<Dispatcher.ResponseData['body']> {
-    const token = await this.#access.readToken()
-    const response = await request(this.#access.server + path, {
+    const token = await this.#config.readToken()
+    const response = await request(this.#config.server + path, {
       ...limits,
       dispatcher: this.#agent,
       method,

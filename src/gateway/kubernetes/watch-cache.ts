@@ -27,9 +27,9 @@ export class KubeWatchCache implements Disposable {
   }
 
   /**
-   * Runs `compute`, starts watches for objects that it reads for the first time, and stops unused watches.
-   * @returns undefined if data is still missing, in which case `onChange` is called later. `isStale` is true if a list
-   *   may be out of date.
+   * Runs `compute`, starts watches for objects that it reads for the first time, and stops unused watches. In the
+   * result, `isStale` is true if a list may be out of date.
+   * @returns undefined if data is still missing, in which case `onChange` is called later
    */
   async read<T>(
     compute: (reader: WatchCacheReader) => Promise<T>,

@@ -21,7 +21,7 @@ export interface ResolvedGatewayListener {
   readonly conditions: readonly KubeStatusCondition[]
 }
 
-/** Validates a listener. `gatewayProblem` is set if its whole Gateway is rejected. */
+/** `gatewayProblem` is set if the listener's whole Gateway is rejected. */
 export function resolveGatewayListener(
   input: ReconcileInput,
   gateway: Gateway,

@@ -28,7 +28,7 @@ export interface RouteAttachment {
   readonly isAccepted: boolean
 }
 
-/** Attaches a route to the listeners of our `gateways` (by `NAMESPACE/NAME`), and brings its status up to date. */
+/** Attaches a route to the listeners of our `gateways` (by `NAMESPACE/NAME`), and plans the write of its status. */
 export function attachRouteToListeners(
   input: ReconcileInput,
   route: HttpRoute,

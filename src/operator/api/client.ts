@@ -78,8 +78,8 @@ export interface AdminClientParts {
 
 /**
  * Calls the admin API of one mirror, and validates each response against its schema. All methods throw a CommandError
- * with a message for the user: `MirrorUnreachableError` if the connection failed, `AdminApiError` for an error response, and `MirrorTooOldError`
- * for a request that the mirror does not know.
+ * with a message for the user: `MirrorUnreachableError` if the connection failed, `AdminApiError` for an error
+ * response, and `MirrorTooOldError` for a request that the mirror does not know.
  */
 export class AdminClient {
   readonly #parts: AdminClientParts

@@ -25,7 +25,7 @@ export interface AdminEndpoint {
  * @throws CommandError (usage)
  */
 export function parseAdminEndpoint(text: string): AdminEndpoint {
-  if (text.startsWith('unix:')) return socketEndpoint(text.slice('unix:'.length).replace(/^\/\/(?=\/)/, ''), false)
+  if (text.startsWith('unix:')) return socketAddress(text.slice('unix:'.length).replace(/^\/\/(?=\/)/, ''), false)
   const url = URL.parse(text)
   if (url === null || !/^https?:$/.test(url.protocol) || url.search !== '' || url.hash !== '') {
     throw usageError('--server: expected https://HOST:PORT/ or unix:PATH')
@@ -46,13 +46,13 @@ export function parseAdminEndpoint(text: string): AdminEndpoint {
 }
 
 /**
- * The endpoint of the mirror that serves this configuration on this machine.
+ * The admin API's address for the mirror that serves this configuration on this machine.
  * @throws CommandError if the admin API is off or has no fixed port
  */
 export function getConfiguredAdminEndpoint({ admin, listen }: Pick<Config, 'admin' | 'listen'>): AdminEndpoint {
   if (admin === 'off')
     throw new CommandError('this mirror has no admin API (admin: off); pass --server URL to use another mirror')
-  if ('socket' in admin.listen) return socketEndpoint(admin.listen.socket, true)
+  if ('socket' in admin.listen) return socketAddress(admin.listen.socket, true)
   const { host: configured, port } = admin.listen
   if (port === 0) {
     throw new CommandError('the admin API is configured to use any free port (0); give --server URL')
@@ -72,7 +72,7 @@ export function getConfiguredAdminEndpoint({ admin, listen }: Pick<Config, 'admi
   }
 }
 
-function socketEndpoint(path: string, isConfigured: boolean): AdminEndpoint {
+function socketAddress(path: string, isConfigured: boolean): AdminEndpoint {
   if (path === '') throw usageError('--server: expected the path of a socket after unix:')
   const socket = { isSecure: false, target: { socketPath: path }, serverName: 'localhost', basePath: '/' }
   return { name: `unix:${path}`, ...socket, isOurs: true, isConfigured }

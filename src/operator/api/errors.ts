@@ -4,7 +4,7 @@ import { CommandError } from '../../command-line/command-error.ts'
 import type { AdminEndpoint } from './endpoint.ts'
 import type { AdminTlsTrust } from './trust.ts'
 
-/** Relative to the endpoint. */
+/** Relative to the admin server's base path. */
 export const ADMIN_API_RELATIVE_PATH = 'admin/api/v1/'
 
 /** The messages with which older releases reject a missing feature as invalid input. */
@@ -74,11 +74,11 @@ const RAISE_LIMIT =
 /** Describes a failed connection, with the address and what to do. */
 export function explainConnectionError(
   error: TransportError,
-  endpoint: AdminEndpoint,
+  address: AdminEndpoint,
   { trusted }: AdminTlsTrust,
 ): CommandError {
   const { code = '', message, sentBytes = 0 } = error
-  const { name } = endpoint
+  const { name } = address
   // A proxy that closes the connection right after its 413 often keeps that response from arriving.
   if (sentBytes > SMALL_REQUEST_BYTES && (code === 'ECONNRESET' || code === 'EPIPE')) {
     const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
@@ -86,7 +86,7 @@ export function explainConnectionError(
       cause: error,
     })
   }
-  const reason = findReason(code, endpoint)
+  const reason = findReason(code, address)
   if (reason !== undefined) return new MirrorUnreachableError(reason, { cause: error })
   if (/CERT|SIGNATURE|ISSUER|HOSTNAME_MISMATCH|CRL/.test(code)) {
     return new CommandError(explainCertificate(code, message, name, trusted), { cause: error })
@@ -126,7 +126,6 @@ function explainCertificate(code: string, message: string, name: string, trusted
   return `the certificate of ${name} is not trusted (${code}); trusted CAs: ${trusted}. Is this the configuration of the running mirror (--config FILE)? Otherwise pass --ca-file FILE; the mirror's own CA is tls/ca.pem in its stateDir`
 }
 
-/** Explains a response that did not come from the admin API. */
 export function explainNonAdminResponse({ name }: AdminEndpoint, status: number, body: unknown): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)

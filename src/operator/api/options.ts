@@ -81,12 +81,12 @@ export async function openAdminClient(command: Command, options: AdminCommandOpt
     if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
     return loadConfigFromOptions(options, { only, skipsFile: true })
   })
-  const endpoint = given ?? getConfiguredAdminEndpoint(config)
+  const address = given ?? getConfiguredAdminEndpoint(config)
   const signIn = given && !hasToken ? await findAdminSignInCredentials(options, given) : undefined
-  const found = await findAdminToken(options, config, endpoint, signIn?.credentials)
-  const trust = await loadAdminTlsTrust(endpoint, config, caFile, signIn?.ca)
-  const agent = await findProxyAgent(endpoint, trust)
-  return new AdminClient({ endpoint, token: found, trust, agent, version: getProgramVersion(command) })
+  const found = await findAdminToken(options, config, address, signIn?.credentials)
+  const trust = await loadAdminTlsTrust(address, config, caFile, signIn?.ca)
+  const agent = await findProxyAgent(address, trust)
+  return new AdminClient({ endpoint: address, token: found, trust, agent, version: getProgramVersion(command) })
 }
 
 /** The version alone, without the commit that follows it. */

@@ -25,14 +25,14 @@ export interface AdminSignInCredentials {
  */
 export async function findAdminSignInCredentials(
   options: AdminSignInOptions,
-  endpoint: AdminEndpoint,
+  address: AdminEndpoint,
 ): Promise<AdminSignInCredentials> {
   const { env } = process
   const audience = options.audience ?? (env.TERRAMIRROR_AUDIENCE || undefined)
-  const mirror = options.mirror === undefined ? findOwnMirror(endpoint) : parseBaseUrl(options.mirror, '--mirror')
+  const mirror = options.mirror === undefined ? findOwnMirror(address) : parseBaseUrl(options.mirror, '--mirror')
   if (mirror === undefined) {
-    const isRemote = !('socketPath' in endpoint.target)
-    return { credentials: isRemote ? findGitHubCredentials(options.audience ?? endpoint.name) : undefined, ca: [] }
+    const isRemote = !('socketPath' in address.target)
+    return { credentials: isRemote ? findGitHubCredentials(options.audience ?? address.name) : undefined, ca: [] }
   }
   const login = await new LoginFile(mirror).read()
   const tokenFile = env.TERRAMIRROR_TOKEN_FILE || undefined

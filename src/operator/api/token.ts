@@ -24,7 +24,7 @@ export interface AdminTokenOptions extends AdminSignInOptions {
 export async function findAdminToken(
   { token, tokenFile, mirror }: AdminTokenOptions,
   config: Pick<Config, 'admin' | 'stateDir'>,
-  endpoint: AdminEndpoint,
+  address: AdminEndpoint,
   signedIn: MirrorCredentials | undefined,
 ): Promise<MirrorCredentials> {
   if (token !== undefined) return toCredentials(token, '--token')
@@ -33,10 +33,10 @@ export async function findAdminToken(
   if (fromEnvironment !== undefined && fromEnvironment !== '')
     return toCredentials(fromEnvironment, ADMIN_TOKEN_VARIABLE)
   const file = join(config.stateDir, 'admin-token')
-  if (!endpoint.isOurs || mirror !== undefined) {
+  if (!address.isOurs || mirror !== undefined) {
     if (signedIn !== undefined) return signedIn
     throw new CommandError(
-      `no token for ${endpoint.name}: set ${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)\n${SIGN_IN}`,
+      `no token for ${address.name}: set ${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)\n${SIGN_IN}`,
     )
   }
   const configured = config.admin === 'off' ? undefined : config.admin.token

@@ -25,7 +25,7 @@ export interface AdminTlsTrust {
  * @throws CommandError if `--ca-file` cannot be read or contains no certificate
  */
 export async function loadAdminTlsTrust(
-  endpoint: AdminEndpoint,
+  address: AdminEndpoint,
   { listen: { tls }, stateDir, dataDir }: Pick<Config, 'listen' | 'stateDir' | 'dataDir'>,
   caFile: string | undefined,
   loginCa: readonly string[] = [],
@@ -34,23 +34,23 @@ export async function loadAdminTlsTrust(
     caFile === undefined
       ? []
       : await readCaFile(caFile).catch((error: Error) => Promise.reject(usageError(`--ca-file: ${error.message}`)))
-  if (!endpoint.isSecure) return { trusted: '', options: {} }
+  if (!address.isSecure) return { trusted: '', options: {} }
   // The variable is meant for the clients' listener, so it only adds to what is trusted.
   const variable =
-    caFile === undefined && !endpoint.isConfigured ? process.env.TERRAMIRROR_CA_FILE || undefined : undefined
+    caFile === undefined && !address.isConfigured ? process.env.TERRAMIRROR_CA_FILE || undefined : undefined
   const extra =
     variable === undefined
       ? []
       : await readCaFile(variable).catch(
           (error: Error) => void printNotice(`ignoring TERRAMIRROR_CA_FILE: ${error.message}`),
         )
-  const certFile = endpoint.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined
+  const certFile = address.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined
   const ownFile = certFile ?? join(stateDir, 'tls', 'ca.pem')
   const own = await (certFile ? readFile(certFile, 'utf8') : readMirrorPrivateCa({ stateDir, dataDir })).catch(
     () => undefined,
   )
-  const isKnown = caFile !== undefined || (endpoint.isConfigured && own !== undefined)
-  const installed = isKnown ? undefined : readInstalledMirrorCa(URL.parse(endpoint.name)?.hostname ?? '')
+  const isKnown = caFile !== undefined || (address.isConfigured && own !== undefined)
+  const installed = isKnown ? undefined : readInstalledMirrorCa(URL.parse(address.name)?.hostname ?? '')
   const trusted = [
     ...(own === undefined ? [] : [ownFile]),
     ...(caFile === undefined ? [] : [caFile]),

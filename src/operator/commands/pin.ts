@@ -80,7 +80,7 @@ function defineShow(command: Command): void {
   ]).action(async (name: string, options: AdminCommandOptions) => {
     const client = await openAdminClient(command, options)
     const set = await client.request({ path: ['pins', name], schema: PinSet })
-    const facts = formatLabeledValues([
+    const details = formatLabeledValues([
       ['name', set.name],
       ['updated', `${set.updatedAt} (${formatTimeAgo(set.updatedAt)})`],
       ['includes', describe(set)],
@@ -88,7 +88,7 @@ function defineShow(command: Command): void {
       ['items', set.items],
       ['git refs', set.refs?.map(({ repository, ref, commit }) => `${repository} ${ref} ${commit}`)],
     ])
-    await (options.json ? printJson(set) : print(facts))
+    await (options.json ? printJson(set) : print(details))
   })
 }
 

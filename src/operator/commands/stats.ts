@@ -32,7 +32,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
   const outcomes = Object.entries(answers).map(([outcome, count]) => `${count} ${outcome}`)
   const cached = (kind: MirrorStatistics['packages']) =>
     `${kind.count ?? 'not counted yet'}${kind.bytes === null ? '' : `, ${prettyBytes(kind.bytes)}`}`
-  const facts = formatLabeledValues([
+  const summary = formatLabeledValues([
     [
       'replica',
       statistics.replica && `${statistics.replica}; all figures are for this replica, not for the fleet (see --fleet)`,
@@ -54,26 +54,26 @@ function formatStatistics(statistics: MirrorStatistics): string {
     ['evicted', `${evictions.items} items, ${prettyBytes(evictions.bytes)}`],
     ['quarantine', `${quarantine.files} files, ${prettyBytes(quarantine.bytes)}`],
   ])
-  return withTop(facts, top)
+  return withTop(summary, top)
 }
 
 function formatFleet({ indexedAt, maxSize, top, ...totals }: FleetStatistics): string {
   const bytes = Object.values(totals).reduce((sum, total) => sum + total.bytes, 0)
-  const facts = formatLabeledValues([
+  const summary = formatLabeledValues([
     ['bucket', `${prettyBytes(bytes)} ${maxSize === null ? '(no limit set)' : `of ${prettyBytes(maxSize)}`}`],
     ['listed', `${indexedAt} (${formatTimeAgo(indexedAt)})`],
     ...Object.entries(totals).map(([kind, total]) => [kind, `${total.count}, ${prettyBytes(total.bytes)}`] as const),
   ])
-  return withTop(facts, top)
+  return withTop(summary, top)
 }
 
-function withTop(facts: string, top: MirrorStatistics['top']): string {
+function withTop(summary: string, top: MirrorStatistics['top']): string {
   const table = new TextTable<MirrorStatistics['top'][number]>([
     { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
     { title: 'LAST USED', cell: ({ lastUsedAt }) => formatTimeAgo(lastUsedAt) },
     { title: 'MOST USED', cell: ({ item }) => item },
   ])
-  return top.length === 0 ? facts : `${facts}\n${table.format(top)}`
+  return top.length === 0 ? summary : `${summary}\n${table.format(top)}`
 }
 
 function formatReload({ at, error }: NonNullable<MirrorStatistics['reload']>): string[] {

@@ -8,8 +8,8 @@ import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { joinSourcePath, parseHclOrJson } from '../../terraform/hcl/source-tree.ts'
 
 /**
- * Reports the files for `-var-file`, such as `prod.tfvars` or `env/prod.tfvars`, that set a variable used in one of
- * this root's module sources. We cannot know whether `init` gets such a file, and its values are not sent.
+ * Finds the files for `-var-file`, such as `prod.tfvars` or `env/prod.tfvars`, that set a variable used in one of this
+ * root's module sources. We cannot know whether `init` gets such a file, and its values are not sent.
  */
 export function reportUnusedVarFiles(
   local: LocalDirectory,

@@ -30,18 +30,18 @@ export interface WarmCommandArguments {
 }
 
 /** @throws CommandError (usage) */
-export async function buildWarmRequest(selection: WarmCommandArguments): Promise<WarmRequest> {
+export async function buildWarmRequest(options: WarmCommandArguments): Promise<WarmRequest> {
   try {
-    return await readSelection(selection)
+    return await readWarmArguments(options)
   } catch (error) {
     throw isMirrorError(error) && error.is('REQUEST_INVALID') ? usageError(error.message) : error
   }
 }
 
-async function readSelection(selection: WarmCommandArguments): Promise<WarmRequest> {
-  const { args, module: modules, lockFile, fromFile, followModules, dryRun } = selection
-  const { recursive = true, exclude = [], env = [] } = selection
-  const clients = [...new Set(selection.for)]
+async function readWarmArguments(options: WarmCommandArguments): Promise<WarmRequest> {
+  const { args, module: modules, lockFile, fromFile, followModules, dryRun } = options
+  const { recursive = true, exclude = [], env = [] } = options
+  const clients = [...new Set(options.for)]
   const directories = args.filter(isDirectory)
   const [directory] = directories
   if (directories.length > 1) throw usageError('name one directory at a time, or their parent directory')
@@ -57,9 +57,9 @@ async function readSelection(selection: WarmCommandArguments): Promise<WarmReque
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
     lockFiles: await Promise.all(lockFile.map(readTextFile)),
-    ...guardAgainstOlderMirrors(configuration, selection),
+    ...guardAgainstOlderMirrors(configuration, options),
     ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
-    platforms: readPlatforms(selection.platform),
+    platforms: readPlatforms(options.platform),
     followModules,
     dryRun,
   }
