@@ -54,7 +54,7 @@ export interface RequestCaller {
   readonly assertScope?: (scope: string | undefined) => void
 }
 
-/** Identifies callers, using one version of the configuration. A reload creates a new gate. */
+/** Identifies callers, using one version of the configuration. A reload creates a new authenticator. */
 export interface AccessGate {
   /** The caller for requests without credentials. Undefined if such requests are denied. */
   readonly anonymous: RequestCaller | undefined

@@ -112,12 +112,12 @@ export class AuthGate implements AccessGate {
   }
 
   async #byJwt(
-    identities: JwtVerifier,
+    jwtVerifier: JwtVerifier,
     token: string,
     digest: string,
     requiredIdentity?: string,
   ): Promise<RequestCaller> {
-    const decision = await identities.verify(token, requiredIdentity)
+    const decision = await jwtVerifier.verify(token, requiredIdentity)
     if (decision === undefined) return this.#handleUnknownToken(token, requiredIdentity)
     if (decision.result === 'yes') {
       const caller = this.#createIdentityCaller(decision.identity, decision.holder)

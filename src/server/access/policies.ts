@@ -6,7 +6,7 @@ const EVERYTHING = { providers: ALL, modules: ALL, git: ALL, programs: ALL }
 
 /**
  * The policies that apply to callers with the named policy, or to callers without one. The global policy allows the
- * kinds that it does not mention. A named policy denies them.
+ * kinds that it does not mention. A named policy hides them.
  */
 export function getApplicablePolicies(config: Pick<Config, 'policy' | 'policies'>, name: string | undefined): Policy[] {
   const { policy: globalPolicy } = config

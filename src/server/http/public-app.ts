@@ -105,13 +105,13 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
     throw routeNotFound(context.req.path, base)
   })
   app.onError((error, context) => {
-    const exchange = getHttpExchange(context.env.incoming)
-    exchange.error = error
-    const maySeePage = exchange.caller !== undefined && exchange.caller.assertScope === undefined
+    const logContext = getHttpExchange(context.env.incoming)
+    logContext.error = error
+    const maySeePage = logContext.caller !== undefined && logContext.caller.assertScope === undefined
     if (error instanceof MirrorError && error.is('ROUTE_NOT_FOUND') && isBrowserRequest(context) && maySeePage) {
       const [isListed, address] = PROVIDER_PAGE.exec(new URL(context.req.url).pathname) ?? []
       if (isListed) {
-        delete exchange.error
+        delete logContext.error
         return redirectBrowser(context, parts, `browse/providers${address ?? ''}`)
       }
       if (!parts.uncompressed && context.req.path.startsWith(UNCOMPRESSED_MIRROR_BASE_PATH))

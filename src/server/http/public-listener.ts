@@ -21,7 +21,9 @@ const OPEN_PATH =
 /** Browsers visit these paths to sign in or out. Unlike open paths, they count toward the request limit. */
 const SIGN_IN_PATH = /^\/(?:sso|sign-out|callback)(?:\?|$)/
 
-/** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
+/**
+ * What the public request handler needs besides its app. A reload changes the results of `authenticator` and `proxies`.
+ */
 export interface PublicListenerParts extends Pick<RequestListenerParts, 'recorder'> {
   readonly gate: () => AccessGate
   readonly proxies: () => TrustedProxies
@@ -81,10 +83,10 @@ export function createPublicListener(
     // A signed link grants no access to metadata.
     const view = caller?.assertScope === undefined ? caller?.view : undefined
     if (view !== undefined && requestFastPath?.(incoming, outgoing, view, client)) return
-    const exchange = Object.assign(beginHttpExchange(incoming, outgoing, client), { caller, auth })
-    Object.assign(exchange.fields, caller?.fields)
+    const logContext = Object.assign(beginHttpExchange(incoming, outgoing, client), { caller, auth })
+    Object.assign(logContext.fields, caller?.fields)
     if (callerOrError instanceof Error && dispatchDenial && incoming.headers.accept?.includes('text/html')) {
-      Object.assign(exchange, { error: callerOrError, route: 'refused' })
+      Object.assign(logContext, { error: callerOrError, route: 'refused' })
       return dispatchDenial(incoming, outgoing, findRejection(incoming))
     }
     dispatch(
@@ -95,20 +97,20 @@ export function createPublicListener(
   }
 
   return (incoming, outgoing) => {
-    const gate = parts.gate()
+    const authenticator = parts.gate()
     // Links and response cache keys depend on `Host`, so first restore a `Host` that a trusted proxy replaced.
     const isForwarded = publicUrl !== null && matchesForwardedHost(publicUrl, incoming.headers)
     const isTrusted = isForwarded && proxies().has(incoming.socket.remoteAddress)
     if (isTrusted) incoming.headers.host = publicUrl.host
     // Otherwise the response for an untrusted peer would be replayed to a trusted proxy that sends the same bytes.
     if (isTrusted || !isForwarded) socketFastPath?.learn(incoming)
-    if (gate.identify === undefined) return respond(incoming, outgoing, gate.anonymous)
+    if (authenticator.identify === undefined) return respond(incoming, outgoing, authenticator.anonymous)
     const credentials = extractRequestCredentials(incoming)
     const auth = { hasPathToken: credentials.pathToken !== undefined }
     const { url = '' } = incoming
     if (OPEN_PATH.test(url) || INSTALLER_PATH_PATTERN.test(url) || SIGN_IN_PATH.test(url))
       return respond(incoming, outgoing, undefined, auth)
-    const callerOrError = attempt(() => gate.identify?.(credentials))
+    const callerOrError = attempt(() => authenticator.identify?.(credentials))
     if (!(callerOrError instanceof Promise)) return respond(incoming, outgoing, callerOrError, auth)
     void callerOrError
       .catch(toError)

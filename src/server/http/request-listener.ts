@@ -53,18 +53,19 @@ export function createRequestDispatcher<Env extends HonoNodeEnv>(
     errorHandler: () => undefined,
   })
   return (incoming, outgoing, rejection) => {
-    const exchange = getHttpExchange(incoming)
-    outgoing.once('close', () => recordRequestEnd(exchange, { incoming, outgoing, recorder }))
+    const logContext = getHttpExchange(incoming)
+    outgoing.once('close', () => recordRequestEnd(logContext, { incoming, outgoing, recorder }))
     if (rejection !== undefined) {
-      sendRejection(exchange, outgoing, rejection)
+      sendRejection(logContext, outgoing, rejection)
       return
     }
     dispatch(incoming, outgoing).then(
       () => {
-        if (!outgoing.headersSent) sendRejection(exchange, outgoing, hostileInputError('the Host header is not a host'))
+        if (!outgoing.headersSent)
+          sendRejection(logContext, outgoing, hostileInputError('the Host header is not a host'))
       },
       (error: unknown) => {
-        exchange.error = error instanceof Error ? error : new Error(String(error))
+        logContext.error = error instanceof Error ? error : new Error(String(error))
         outgoing.destroy()
       },
     )
@@ -94,18 +95,18 @@ function hostileInputError(reason: string): MirrorError {
   return new MirrorError('HOSTILE_INPUT', `rejected: ${reason}`, { input: '', reason })
 }
 
-function sendRejection(exchange: HttpExchange, outgoing: ServerResponse, error: Error): void {
-  exchange.error = error
-  exchange.route = 'refused'
+function sendRejection(logContext: HttpExchange, outgoing: ServerResponse, error: Error): void {
+  logContext.error = error
+  logContext.route = 'refused'
   const printsText = isGitUserAgent(outgoing.req.headers['user-agent'])
-  const { status, reasonPhrase, headers, body } = toErrorResponse(error, exchange.id, { printsText })
+  const { status, reasonPhrase, headers, body } = toErrorResponse(error, logContext.id, { printsText })
   outgoing.writeHead(status, reasonPhrase, headers)
   outgoing.end(outgoing.req.method === 'HEAD' ? undefined : body)
 }
 
 /** Archive bytes are counted as they are sent. For other bodies, `Content-Length` is used. */
 function recordRequestEnd(
-  exchange: HttpExchange,
+  logContext: HttpExchange,
   {
     incoming,
     outgoing,
@@ -114,6 +115,6 @@ function recordRequestEnd(
 ): void {
   const complete = outgoing.writableFinished
   const length = incoming.method === 'HEAD' ? 0 : Number(outgoing.getHeader('Content-Length') ?? 0)
-  if (exchange.sentBytes === 0 && complete) exchange.sentBytes = length
-  recorder.end(exchange, { incoming, status: outgoing.headersSent ? outgoing.statusCode : 0, complete })
+  if (logContext.sentBytes === 0 && complete) logContext.sentBytes = length
+  recorder.end(logContext, { incoming, status: outgoing.headersSent ? outgoing.statusCode : 0, complete })
 }

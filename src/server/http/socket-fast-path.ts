@@ -38,7 +38,7 @@ const GRACE_MS = 1_000
  */
 export class SocketFastPath {
   readonly #responseCache: HotResponseCache
-  readonly #gate: () => AccessGate
+  readonly #authenticator: () => AccessGate
   readonly #proxies: () => TrustedProxies
   readonly #idleMs: number
   readonly #writes = new SocketWriteBatch()
@@ -54,7 +54,7 @@ export class SocketFastPath {
     idleMs: number
   }) {
     this.#responseCache = parts.responseCache
-    this.#gate = parts.gate
+    this.#authenticator = parts.gate
     this.#proxies = parts.proxies
     this.#idleMs = parts.idleMs
   }
@@ -68,7 +68,7 @@ export class SocketFastPath {
       const text = bytes.toString('latin1')
       const known = this.#known.get(text)
       // After a reload, anonymous callers have another view, or none.
-      const isAllowed = known !== undefined && known.viewId === this.#gate().anonymous?.view.id
+      const isAllowed = known !== undefined && known.viewId === this.#authenticator().anonymous?.view.id
       // TLS reports the end of a write only in the next tick, so the last response may still count as unsent.
       const isReading = socket.writableLength <= lastResponseBytes && !this.#writes.has(socket)
       const variant = isAllowed && isReading ? this.#responseCache.find(known.key, known) : undefined
@@ -113,7 +113,7 @@ export class SocketFastPath {
     if (method !== 'GET' || httpVersion !== '1.1' || !/^keep-alive$/i.test(headers.connection ?? 'keep-alive')) return
     if (EXCLUDED_HEADERS.some((name) => headers[name] !== undefined) || acceptsOnlyH1Hashes(headers['user-agent']))
       return
-    const view = this.#gate().anonymous?.view
+    const view = this.#authenticator().anonymous?.view
     if (view === undefined || urlMayHaveCredentials(incoming.url ?? '')) return
     const known = {
       ...parseNegotiationHeaders(incoming),

@@ -8,7 +8,10 @@ import {
   type RegistryServiceName,
 } from '../../terraform/protocol/service-discovery.ts'
 
-/** Keeps discovery documents across restarts. A failing store is logged and never fails a request. */
+/**
+ * Keeps discovery documents and computed archive digests across restarts. During discovery, a failing store is logged
+ * and never fails a request.
+ */
 export interface DiscoveryDocumentStore {
   /** The last value that was set for the key, or undefined. Unknown content is ignored. */
   get(key: string): Promise<unknown>

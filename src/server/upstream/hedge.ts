@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /**
- * Runs `attempt`, and starts a second attempt in parallel after `afterMs`, because one connection may hang while others
- * work. The first result wins, and the other attempt is aborted.
+ * Runs `attempt`, and starts a second attempt in parallel if the first takes longer than `afterMs`, because one
+ * connection may hang while others work. The first success wins, and the other attempt is aborted.
  * @throws the error of the first attempt
  */
 export async function runHedgedRequest<T>(

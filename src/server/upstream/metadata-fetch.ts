@@ -33,7 +33,7 @@ const maxWaitMs = 7_000
 const maxErrorBytes = 65_536
 // By then, a client has given up. An origin that is only slow is not queried twice before that.
 const hedgeAfterMs = 9_000
-/** The limit for one response in memory. A larger response can only be read as an outline. */
+/** The limit for one response in memory. A larger response can only be read with `outlineDepth`. */
 const maxKeptBytes = 8_000_000
 /** Smaller responses never wait for memory, because the number of connections to their origin bounds them. */
 const smallBytes = 256_000
@@ -54,26 +54,26 @@ const parsing = new ResourceBudget({
 /** Implements `OriginClient.fetchMetadata`. */
 export async function fetchMetadataWithRetries(
   rules: OriginRequestRules,
-  job: MetadataFetchOptions,
+  options: MetadataFetchOptions,
 ): Promise<UpstreamMetadataResponse> {
-  if (job.form !== undefined) {
-    return await new RequestRetrier({ ...job.retry, retries: 0, url: job.url, maxWaitMs: 0 }).run(() =>
-      fetchOnce(rules, job),
+  if (options.form !== undefined) {
+    return await new RequestRetrier({ ...options.retry, retries: 0, url: options.url, maxWaitMs: 0 }).run(() =>
+      fetchOnce(rules, options),
     )
   }
-  const retries = new RequestRetrier({ ...job.retry, url: job.url, maxWaitMs })
-  const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
-  return await retries.run(() => runHedgedRequest(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
+  const retrier = new RequestRetrier({ ...options.retry, url: options.url, maxWaitMs })
+  const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...options, body: { ...options.body, signal } })
+  return await retrier.run(() => runHedgedRequest(attempt, { afterMs: hedgeAfterMs, signal: options.body.signal }))
 }
 
-async function fetchOnce(rules: OriginRequestRules, job: MetadataFetchOptions): Promise<UpstreamMetadataResponse> {
+async function fetchOnce(rules: OriginRequestRules, options: MetadataFetchOptions): Promise<UpstreamMetadataResponse> {
   const response = await requestFollowingRedirects(rules, {
-    ...job,
-    headers: { ...job.headers, 'accept-encoding': 'gzip' },
-    signal: job.body.signal,
+    ...options,
+    headers: { ...options.headers, 'accept-encoding': 'gzip' },
+    signal: options.body.signal,
   })
-  await assertNoOutageOrRateLimit(response, job.body)
-  const body = response.status < 300 ? await readFullBody(response, job) : await readErrorBody(response, job)
+  await assertNoOutageOrRateLimit(response, options.body)
+  const body = response.status < 300 ? await readFullBody(response, options) : await readErrorBody(response, options)
   return {
     url: response.url,
     status: response.status,
@@ -94,7 +94,7 @@ async function readFullBody(
     response.body.destroy()
     throw responseTooLargeError(url, maxBytes)
   }
-  const outline = outlineDepth === undefined ? undefined : new JsonDepthPruner(outlineDepth)
+  const pruner = outlineDepth === undefined ? undefined : new JsonDepthPruner(outlineDepth)
   const chunks: Buffer[] = []
   let [read, kept] = [0, 0]
   const reserve = (budget: ResourceBudget, bytes: number): Promise<Disposable> =>
@@ -103,7 +103,7 @@ async function readFullBody(
     })
   using shares = new DisposableStack()
   for await (const received of readDecodedBody(response, body)) {
-    const chunk = outline?.filter(received) ?? received
+    const chunk = pruner?.filter(received) ?? received
     const becomesLarge = kept <= smallBytes && kept + chunk.length > smallBytes
     read += received.length
     kept += chunk.length

@@ -84,8 +84,8 @@ export function createOriginClient(options: OriginClientOptions): OriginClient {
 class GuardedOriginClient implements OriginClient {
   readonly #options: OriginClientOptions
   readonly #rules: OriginRequestRules
-  readonly #dispatcherOptions: OriginConnectionPoolOptions
-  #dispatchers: Promise<OriginConnectionPools> | undefined
+  readonly #poolOptions: OriginConnectionPoolOptions
+  #pools: Promise<OriginConnectionPools> | undefined
   readonly #pending: ResourceBudget
   readonly #closing = new AbortController()
 
@@ -94,7 +94,7 @@ class GuardedOriginClient implements OriginClient {
     this.#rules = createRules(options)
     const name = `pending requests to ${options.hostname} (${maxPendingRequests})`
     this.#pending = new ResourceBudget({ name, total: maxPendingRequests, maxWaitMs: 0, maxWaiting: 0 })
-    this.#dispatcherOptions = {
+    this.#poolOptions = {
       ...options,
       address: options.address,
       proxies: createProxySelector(options.proxy),
@@ -142,17 +142,17 @@ class GuardedOriginClient implements OriginClient {
   async close(): Promise<void> {
     const stopping = new MirrorError('SHUTTING_DOWN', `The connections to ${this.#options.hostname} were closed`, {})
     this.#closing.abort(stopping)
-    const dispatchers = await this.#dispatchers
-    await Promise.all([dispatchers?.metadata.destroy(stopping), dispatchers?.archives.destroy(stopping)])
+    const pools = await this.#pools
+    await Promise.all([pools?.metadata.destroy(stopping), pools?.archives.destroy(stopping)])
   }
 
   /** At the first request: loading undici takes 20 ms and 7 MB, and a mirror with everything cached never needs it. */
   #connect(): Promise<OriginConnectionPools> {
     this.#closing.signal.throwIfAborted()
-    this.#dispatchers ??= import('./dispatchers.ts').then(({ createOriginConnectionPools }) =>
-      createOriginConnectionPools(this.#dispatcherOptions),
+    this.#pools ??= import('./dispatchers.ts').then(({ createOriginConnectionPools }) =>
+      createOriginConnectionPools(this.#poolOptions),
     )
-    return this.#dispatchers
+    return this.#pools
   }
 
   #limits(callerSignal: AbortSignal, minBytesPerSecond: number) {

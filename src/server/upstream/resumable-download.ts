@@ -32,12 +32,12 @@ const reconnectWindowMs = 30_000
 /** An attempt that received this many bytes counts as progress. */
 const progressBytes = 1_000_000
 
-/** Implements `OriginClient.openResumableDownload`. */
+/** Implements `OriginClient.openArchive`. */
 export async function openResumableDownload(
   rules: OriginRequestRules,
-  job: ResumableDownloadOptions,
+  options: ResumableDownloadOptions,
 ): Promise<ArchiveStream> {
-  const download = new ResumableDownload(rules, job)
+  const download = new ResumableDownload(rules, options)
   await download.open()
   return download
 }
@@ -54,16 +54,16 @@ interface Entity {
 
 class ResumableDownload implements ArchiveStream {
   readonly #rules: OriginRequestRules
-  readonly #job: ResumableDownloadOptions
-  readonly #retries: RequestRetrier
+  readonly #options: ResumableDownloadOptions
+  readonly #retrier: RequestRetrier
   #response: OriginResponse | undefined
   #entity: Entity = { validator: undefined, etag: undefined, size: undefined, resumable: false }
   #received = 0
 
-  constructor(rules: OriginRequestRules, job: ResumableDownloadOptions) {
+  constructor(rules: OriginRequestRules, options: ResumableDownloadOptions) {
     this.#rules = rules
-    this.#job = job
-    this.#retries = new RequestRetrier({ ...job.retry, url: job.url, maxWaitMs })
+    this.#options = options
+    this.#retrier = new RequestRetrier({ ...options.retry, url: options.url, maxWaitMs })
   }
 
   get size(): number | undefined {
@@ -71,7 +71,7 @@ class ResumableDownload implements ArchiveStream {
   }
 
   async open(): Promise<void> {
-    await this.#retries.run(() => this.#openFromStart())
+    await this.#retrier.run(() => this.#openFromStart())
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
@@ -82,10 +82,10 @@ class ResumableDownload implements ArchiveStream {
         return
       } catch (error) {
         if (!(error instanceof AttemptFailed)) throw error
-        if (this.#received - before >= progressBytes) this.#retries.reset()
-        await this.#retries.pause(error)
+        if (this.#received - before >= progressBytes) this.#retrier.reset()
+        await this.#retrier.pause(error)
       }
-      const { retry, url } = this.#job
+      const { retry, url } = this.#options
       const reopening = new RequestRetrier({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
       const resumed = await reopening.run(() => this.#reopen())
       if (resumed) continue
@@ -99,7 +99,7 @@ class ResumableDownload implements ArchiveStream {
     const response = this.#response
     if (response === undefined) throw new Error('an archive can be read only once')
     this.#response = undefined
-    const { maxBytes, body } = this.#job
+    const { maxBytes, body } = this.#options
     for await (const bytes of readDecodedBody(response, body)) {
       this.#received += bytes.length
       if (this.#received > maxBytes) throw responseTooLargeError(response.url, maxBytes)
@@ -137,30 +137,30 @@ class ResumableDownload implements ArchiveStream {
 
   async #openFromStart(): Promise<void> {
     const response = await this.#send({})
-    if (response.status !== 200) throw await readUpstreamStatusError(response, this.#job.body)
+    if (response.status !== 200) throw await readUpstreamStatusError(response, this.#options.body)
     this.#begin(response)
   }
 
   #begin(response: OriginResponse): void {
     const entity = readEntity(response)
-    if (entity.size !== undefined && entity.size > this.#job.maxBytes) {
+    if (entity.size !== undefined && entity.size > this.#options.maxBytes) {
       response.body.destroy()
-      throw responseTooLargeError(response.url, this.#job.maxBytes)
+      throw responseTooLargeError(response.url, this.#options.maxBytes)
     }
     this.#entity = entity
     this.#response = response
   }
 
   async #send(headers: Readonly<Record<string, string>>): Promise<OriginResponse> {
-    const job = this.#job
+    const options = this.#options
     const response = await requestFollowingRedirects(this.#rules, {
-      ...job,
+      ...options,
       // An encoded archive cannot be resumed.
-      headers: { ...job.headers, 'accept-encoding': 'identity', ...headers },
-      signal: job.body.signal,
+      headers: { ...options.headers, 'accept-encoding': 'identity', ...headers },
+      signal: options.body.signal,
       maxRedirects,
     })
-    await assertNoOutageOrRateLimit(response, job.body)
+    await assertNoOutageOrRateLimit(response, options.body)
     return response
   }
 }

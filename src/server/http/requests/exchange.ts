@@ -37,7 +37,7 @@ export interface HonoNodeEnv {
   Bindings: HttpBindings
 }
 
-const exchanges = new WeakMap<IncomingMessage, HttpExchange>()
+const logContexts = new WeakMap<IncomingMessage, HttpExchange>()
 
 /** Starts tracking a request, and sets its `X-Request-Id` header. */
 export function beginHttpExchange(
@@ -46,24 +46,31 @@ export function beginHttpExchange(
   client = incoming.socket.remoteAddress,
 ): HttpExchange {
   const startedAt = performance.now()
-  const exchange: HttpExchange = { id: nextRequestId(), startedAt, client, route: 'unknown', fields: {}, sentBytes: 0 }
-  exchanges.set(incoming, exchange)
-  outgoing.setHeader('X-Request-Id', exchange.id)
-  return exchange
+  const logContext: HttpExchange = {
+    id: nextRequestId(),
+    startedAt,
+    client,
+    route: 'unknown',
+    fields: {},
+    sentBytes: 0,
+  }
+  logContexts.set(incoming, logContext)
+  outgoing.setHeader('X-Request-Id', logContext.id)
+  return logContext
 }
 
-/** Records the route template under which the request is logged and counted, and returns the request's exchange. */
+/** Records the route template under which the request is logged and counted, and returns the request's log context. */
 export function recordMatchedRoute<Env extends HonoNodeEnv>(context: Context<Env>): HttpExchange {
-  const exchange = getHttpExchange((context.env as HttpBindings).incoming)
+  const logContext = getHttpExchange((context.env as HttpBindings).incoming)
   // Drop a parameter's regular expression: `:version{[^/]+\\.json}` becomes `:version.json`, and `:path{.+}` becomes
   // `:path`.
-  exchange.route = routePath(context).replace(/\{.*?(?:\\(\.\w+))?\}/, '$1')
-  return exchange
+  logContext.route = routePath(context).replace(/\{.*?(?:\\(\.\w+))?\}/, '$1')
+  return logContext
 }
 
-/** The exchange that `beginHttpExchange` created for a request. */
+/** The context that `createRequestLogContext` created for a request. */
 export function getHttpExchange(incoming: IncomingMessage): HttpExchange {
-  const exchange = exchanges.get(incoming)
-  if (exchange === undefined) throw new Error('this request did not pass the request listener')
-  return exchange
+  const logContext = logContexts.get(incoming)
+  if (logContext === undefined) throw new Error('this request did not pass the request listener')
+  return logContext
 }

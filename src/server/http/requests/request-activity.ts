@@ -36,14 +36,14 @@ export function createRequestHistory(
     return isArchive && !isIdentity(fields.caller ?? '') ? 'fetched' : undefined
   }
   return {
-    ended(exchange, ending) {
-      const { error, fields, client, outcome, id: requestId } = exchange
-      const { status, complete, incoming } = ending
+    ended(logContext, finished) {
+      const { error, fields, client, outcome, id: requestId } = logContext
+      const { status, complete, incoming } = finished
       const isServed = complete && status >= 200 && status < 400 && outcome !== 'negative'
-      const kind = isServed && incoming.method !== 'HEAD' ? classify(exchange) : undefined
+      const kind = isServed && incoming.method !== 'HEAD' ? classify(logContext) : undefined
       if (kind !== undefined) activity[kind](toActivityRequest(fields, client))
       // If the response was served, the error only explains why it was stale.
-      if (!isMirrorError(error) || isServed || !isNotable(error, fields, ending)) return
+      if (!isMirrorError(error) || isServed || !isNotable(error, fields, finished)) return
       const { caller, holder } = error.fields as { caller?: string; holder?: TokenHolder }
       const request = toActivityRequest({ ...(caller && { caller }), ...holder, ...fields }, client)
       const token = fields.ignoredToken && { token: `treated as anonymous, because ${fields.ignoredToken}` }

@@ -27,7 +27,7 @@ export type FastPathHitRecorder = (requestId: string, client: string | undefined
 
 /** Receives requests for the history that operators see. Methods never throw. */
 export interface RequestHistory {
-  ended(exchange: HttpExchange, ending: FinishedRequest): void
+  ended(logContext: HttpExchange, finished: FinishedRequest): void
   /**
    * Returns a callback for each client that gets a repeated response. It is called at least once between two readings
    * of the metrics.
@@ -57,14 +57,14 @@ export class RequestRecorder {
     })
   }
 
-  end(exchange: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
-    const { route, fields, sentBytes, outcome, staleForMs, error } = exchange
+  end(logContext: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
+    const { route, fields, sentBytes, outcome, staleForMs, error } = logContext
     const { provider } = fields
-    const seconds = getRequestSeconds(exchange)
+    const seconds = getRequestSeconds(logContext)
     this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
     if (isMirrorError(error) && error.is(...ACCESS_DENIED_CODES)) this.#access.denied(error.code)
-    this.#history?.ended(exchange, { incoming, status, complete })
-    logRequest(this.#log, exchange, { incoming, status, complete })
+    this.#history?.ended(logContext, { incoming, status, complete })
+    logRequest(this.#log, logContext, { incoming, status, complete })
   }
 
   /**
@@ -118,8 +118,8 @@ export function getRequestSeconds({ startedAt }: HttpExchange): number {
 }
 
 /** Writes the one line of a request that has ended. */
-export function logRequest(log: Log, exchange: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
-  const { id, client, route, fields, sentBytes, outcome, error } = exchange
+export function logRequest(log: Log, logContext: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
+  const { id, client, route, fields, sentBytes, outcome, error } = logContext
   const line = {
     requestId: id,
     client,
@@ -132,7 +132,7 @@ export function logRequest(log: Log, exchange: HttpExchange, { incoming, status,
     status,
     ...(outcome === undefined ? {} : { outcome }),
     bytes: sentBytes,
-    ms: Math.round(getRequestSeconds(exchange) * 1_000),
+    ms: Math.round(getRequestSeconds(logContext) * 1_000),
     ...(complete ? {} : { aborted: true }),
     ...(error === undefined ? {} : { err: error }),
   }

@@ -17,13 +17,13 @@ export function withWantedListRecording(
 ): RequestHistory {
   return {
     ...history,
-    ended(exchange, ending) {
-      history.ended(exchange, ending)
-      const { error, fields, caller, client = '' } = exchange
+    ended(logContext, finished) {
+      history.ended(logContext, finished)
+      const { error, fields, caller, client = '' } = logContext
       if (!isMirrorError(error) || error.cause instanceof HiddenByPolicy || caller === undefined) return
       const { provider, module, program, repository, constraint, version, platform, directory } = fields
       const name = provider ?? module ?? program ?? repository
-      if (name === undefined || ending.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
+      if (name === undefined || finished.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
       const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
       const isReported = constraint !== undefined && (isNotFoundError(error) || error.code.startsWith('UPSTREAM_'))
       if (!isRejected && !isReported) return

@@ -100,20 +100,20 @@ export async function sendBlobBody(
   blob: ResponseBodySource,
   range: ByteRange,
 ): Promise<Response> {
-  const exchange = getHttpExchange(env.incoming)
+  const logContext = getHttpExchange(env.incoming)
   using client = blob.clients?.add((reason) => {
-    exchange.error = reason
+    logContext.error = reason
     env.outgoing.destroy()
   })
   const onSent = (bytes: number): void => {
     client?.sent(bytes)
-    exchange.sentBytes += bytes
+    logContext.sentBytes += bytes
   }
   try {
     await streamBlobToResponse(env.outgoing, blob, { ...range, onSent })
   } catch (error) {
     // The headers are sent and the connection is closed, so only log the error. Hono would try to respond.
-    exchange.error = error instanceof Error ? error : new Error(String(error))
+    logContext.error = error instanceof Error ? error : new Error(String(error))
   }
   return RESPONSE_ALREADY_SENT
 }

@@ -23,7 +23,10 @@ export interface ResponseBodySource extends BlobReader {
 const CHUNK_BYTES = 256 * 1024
 /** Up to this many downloads read their next chunk while they send one. More keep the CPU busy without that. */
 const MAX_READING_AHEAD = 2
-/** A TLS connection retains buffers for its largest write, so above this many downloads, writes are kept small. */
+/**
+ * A TLS connection retains buffers for its largest write until it closes, so above this many downloads, writes are kept
+ * small.
+ */
 const MAX_WHOLE_CHUNKS = 8
 /** In measurements, half this size took a sixth more CPU time. */
 const SMALL_WRITE_BYTES = 64 * 1024
@@ -51,10 +54,10 @@ interface Group {
 export async function streamBlobToResponse(
   outgoing: ServerResponse,
   blob: ResponseBodySource,
-  part: ResponseBodyRange,
+  range: ResponseBodyRange,
 ): Promise<void> {
   try {
-    using download = new Download(outgoing, blob, part)
+    using download = new Download(outgoing, blob, range)
     await download.send()
     outgoing.end()
   } catch (error) {
@@ -67,16 +70,16 @@ export async function streamBlobToResponse(
 class Download implements Disposable {
   readonly #outgoing: ServerResponse
   readonly #blob: ResponseBodySource
-  readonly #part: ResponseBodyRange
+  readonly #range: ResponseBodyRange
   readonly #group: Group
   #position: number
   #copy: Buffer | undefined
 
-  constructor(outgoing: ServerResponse, blob: ResponseBodySource, part: ResponseBodyRange) {
+  constructor(outgoing: ServerResponse, blob: ResponseBodySource, range: ResponseBodyRange) {
     this.#outgoing = outgoing
     this.#blob = blob
-    this.#part = part
-    this.#position = part.start
+    this.#range = range
+    this.#position = range.start
     this.#group = groups.get(blob.fileId ?? this) ?? { id: nextGroupId++, downloads: 0 }
     groups.set(blob.fileId ?? this, this.#group)
     this.#group.downloads++
@@ -89,7 +92,7 @@ class Download implements Disposable {
   }
 
   async send(): Promise<void> {
-    const { end } = this.#part
+    const { end } = this.#range
     let written: Promise<void> | undefined
     while (this.#position < end) {
       const chunk = await (this.#group.downloads > 1 ? this.#readShared() : this.#read())
@@ -115,7 +118,7 @@ class Download implements Disposable {
     const position = this.#position
     const readable = blob.whenReadable?.(position)
     if (readable !== undefined) await this.#unlessDisconnected((done) => readable.then(() => done(), done))
-    const length = Math.min(CHUNK_BYTES, this.#part.end - position)
+    const length = Math.min(CHUNK_BYTES, this.#range.end - position)
     return await chunks.get(undefined, (buffer) => blob.read(buffer, position, length))
   }
 
@@ -128,7 +131,7 @@ class Download implements Disposable {
     const chunk = await chunks.get(`${this.#group.id} ${start}`, (buffer) =>
       this.#blob.read(buffer, start, CHUNK_BYTES),
     )
-    if (offset < chunk.bytes.length) return { ...chunk, bytes: chunk.bytes.subarray(offset, this.#part.end - start) }
+    if (offset < chunk.bytes.length) return { ...chunk, bytes: chunk.bytes.subarray(offset, this.#range.end - start) }
     // A read may return less than there is.
     chunk[Symbol.dispose]()
     return await this.#read()
@@ -165,7 +168,7 @@ class Download implements Disposable {
   #write(bytes: Buffer): Promise<void> {
     return this.#unlessDisconnected((done) =>
       this.#outgoing.write(bytes, (error) => {
-        if (!error) this.#part.onSent(bytes.length)
+        if (!error) this.#range.onSent(bytes.length)
         done(error && CLIENT_DISCONNECTED)
       }),
     )
@@ -187,7 +190,10 @@ class Download implements Disposable {
   }
 }
 
-/** Whether a write completes without waiting for the client. Even then, TLS reports it only in the next tick. */
+/**
+ * Whether a write completes without waiting for the client. Even then, TLS reports it only in the next event loop
+ * iteration.
+ */
 function completesImmediately(written: Promise<void>): Promise<boolean> {
   return new Promise((resolve, reject) => {
     written.then(() => resolve(true), reject)

@@ -144,18 +144,18 @@ export function toErrorResponse(
   requestId: string,
   { caller, retriesServerErrors = false, printsText = false }: ErrorResponseOptions = {},
 ): ErrorResponse {
-  const document = toErrorResponseBody(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
-  const body = printsText ? `terramirror: ${document.error}\n` : JSON.stringify(document)
+  const errorBody = toErrorResponseBody(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
+  const body = printsText ? `terramirror: ${errorBody.error}\n` : JSON.stringify(errorBody)
   const status = toHttpStatus(error, retriesServerErrors)
-  const cause = isMirrorError(error) ? document.error : `request ${requestId}`
+  const cause = isMirrorError(error) ? errorBody.error : `request ${requestId}`
   return {
     status,
-    reasonPhrase: formatHttpReasonPhrase(status, `${document.code}: ${cause}`),
+    reasonPhrase: formatHttpReasonPhrase(status, `${errorBody.code}: ${cause}`),
     headers: {
       'Content-Type': printsText ? 'text/plain; charset=utf-8' : 'application/json',
       'Content-Length': String(Buffer.byteLength(body)),
       'Cache-Control': 'no-store',
-      ...(status === 401 ? { 'WWW-Authenticate': formatAuthChallenges(document.code) } : {}),
+      ...(status === 401 ? { 'WWW-Authenticate': formatAuthChallenges(errorBody.code) } : {}),
       ...(status === 405 ? { Allow: allowedMethods(error) } : {}),
       ...(status === 503 ? { 'Retry-After': String(retryAfterSeconds(error)) } : {}),
       ...(status === 404 ? { 'Terramirror-Cache': 'negative' } : {}),

@@ -17,13 +17,13 @@ export function sendMetadataResponse(
 ): Response {
   const { outcome, reason, staleForMs, isCurrent } = result
   const { incoming } = context.env
-  const exchange = getHttpExchange(incoming)
-  exchange.outcome = outcome
-  if (reason !== undefined) exchange.error = reason
-  if (staleForMs !== undefined) exchange.staleForMs = staleForMs
+  const logContext = getHttpExchange(incoming)
+  logContext.outcome = outcome
+  if (reason !== undefined) logContext.error = reason
+  if (staleForMs !== undefined) logContext.staleForMs = staleForMs
   const rendered = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
   if (responseCache !== undefined && isCurrent !== undefined) {
-    const { route, fields } = exchange
+    const { route, fields } = logContext
     responseCache.store(getCallerView(context), incoming, { rendered, isCurrent, outcome, route, fields })
   }
   const { headers, bytes } = rendered

@@ -12,7 +12,9 @@ export class SocketWriteBatch {
     return this.#waiting.has(socket)
   }
 
-  /** Writes `text` as Latin-1 at the end of this tick. No other response may be waiting for the socket. */
+  /**
+   * Writes `text` as Latin-1 at the end of this event loop iteration. No other response may be waiting for the socket.
+   */
   add(socket: Socket, text: string): void {
     if (this.#waiting.set(socket, text).size === 1) setImmediate(() => this.flush())
   }

@@ -36,7 +36,7 @@ export function createGitRoutes(
   routes.use((_context, next) => waitForOwnTick().then(next))
 
   routes.get('/:host/:path{.+}/info/refs', async (context) => {
-    const exchange = recordMatchedRoute(context)
+    const logContext = recordMatchedRoute(context)
     if (context.req.query('service') !== 'git-upload-pack')
       throw new MirrorError(
         'METHOD_NOT_ALLOWED',
@@ -50,7 +50,7 @@ export function createGitRoutes(
       repositories.find(getCallerView(context), parseRequestedRepository(context)),
     )
     const revalidate = context.req.header(REVALIDATE_HEADER) === 'true'
-    exchange.outcome = await withoutIdleTimeout(incoming, () => repositories.refresh(address, { revalidate }))
+    logContext.outcome = await withoutIdleTimeout(incoming, () => repositories.refresh(address, { revalidate }))
     // All clients that waited for one fetch continue at the same moment.
     await waitForOwnTick()
     return await sendUploadPack(context, repositories, { address, body: undefined, maxStallMs })
@@ -64,15 +64,15 @@ export function createGitRoutes(
   })
 
   routes.onError((error, context) => {
-    const exchange = getHttpExchange(context.env.incoming)
-    exchange.error = challengeIfAnonymous(error, exchange)
-    const { status, reasonPhrase, headers, body } = toErrorResponse(exchange.error, exchange.id, {
-      ...exchange,
+    const logContext = getHttpExchange(context.env.incoming)
+    logContext.error = challengeIfAnonymous(error, logContext)
+    const { status, reasonPhrase, headers, body } = toErrorResponse(logContext.error, logContext.id, {
+      ...logContext,
       printsText: true,
     })
     if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
-    const code = isMirrorError(exchange.error) ? exchange.error.code : undefined
+    const code = isMirrorError(logContext.error) ? logContext.error.code : undefined
     const isShown = code !== undefined && !(hasParent && UNFETCHABLE_REPOSITORY_CODES.test(code))
     return new Response(body, { status, headers: { ...headers, ...(isShown && { [ERROR_CODE_HEADER]: code }) } })
   })
@@ -98,7 +98,7 @@ async function sendUploadPack(
   { address, body, maxStallMs }: { address: RepositoryAddress; body: Buffer | undefined; maxStallMs: number },
 ): Promise<Response> {
   const { incoming, outgoing } = context.env
-  const exchange = getHttpExchange(incoming)
+  const logContext = getHttpExchange(incoming)
   const stop = new AbortController()
   const { signal } = stop
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
@@ -116,12 +116,12 @@ async function sendUploadPack(
       outgoing.writeHead(200, {
         'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
         'Cache-Control': getCacheControlHeader(context, 'document'),
-        ...(exchange.outcome === undefined ? {} : { 'Terramirror-Cache': exchange.outcome }),
+        ...(logContext.outcome === undefined ? {} : { 'Terramirror-Cache': logContext.outcome }),
       })
       if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
       for await (const chunk of chunks) {
         await waitForOwnTick()
-        exchange.sentBytes += chunk.length
+        logContext.sentBytes += chunk.length
         if (!outgoing.write(chunk)) await once(outgoing, 'drain', { signal })
       }
       outgoing.end()
@@ -129,7 +129,7 @@ async function sendUploadPack(
   } catch (error) {
     if (!outgoing.headersSent) throw error
     // A partial pack must not look complete.
-    exchange.error = error instanceof Error ? error : new Error(String(error))
+    logContext.error = error instanceof Error ? error : new Error(String(error))
     outgoing.destroy()
   } finally {
     clearTimeout(limit)

@@ -48,7 +48,7 @@ export function createModuleRegistryRoutes(parts: {
   })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
-    const exchange = recordMatchedRoute(context)
+    const logContext = recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
     const { value, outcome, reason } = await modules.locate(
       getCallerView(context),
@@ -56,8 +56,8 @@ export function createModuleRegistryRoutes(parts: {
       createClientRequestContext(context, instanceId),
     )
     const signed = signLinkForCaller(context, formatLinkScope(id, value.digest))
-    exchange.outcome = outcome
-    if (reason !== undefined) exchange.error = reason
+    logContext.outcome = outcome
+    if (reason !== undefined) logContext.error = reason
     return context.body(null, 204, {
       'X-Terraform-Get': toAbsoluteLinkIfPublic(context, publicUrl, formatModuleDownloadLink(value, signed)),
       'Cache-Control': getCacheControlHeader(context, 'document'),

@@ -54,7 +54,7 @@ export function createNetworkMirrorRoutes(
   })
 
   routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
-    const exchange = recordMatchedRoute(context)
+    const logContext = recordMatchedRoute(context)
     const view = getCallerView(context)
     try {
       const { address, version } = parseRequestedRelease(context, '.json')
@@ -72,15 +72,15 @@ export function createNetworkMirrorRoutes(
         if (copyOf) return { platform, url, hashes: h1 }
         return { platform, url, hashes: prefersOnlyZhHashes(userAgent) ? withoutRedundantH1(hashes) : hashes }
       })
-      const document = { ...addValidityCondition(result, signed?.isCurrent), value: buildMirrorVersionJson(packages) }
+      const metadata = { ...addValidityCondition(result, signed?.isCurrent), value: buildMirrorVersionJson(packages) }
       // Copies come and go without a change of the release.
-      if (copies) return sendMetadataResponse(context, document, undefined, ['User-Agent', HOPS_HEADER])
-      return sendMetadataResponse(context, document, responseCache, ['User-Agent'])
+      if (copies) return sendMetadataResponse(context, metadata, undefined, ['User-Agent', HOPS_HEADER])
+      return sendMetadataResponse(context, metadata, responseCache, ['User-Agent'])
     } catch (error) {
       // A client with several sources queries all of them for its chosen version, and treats a 404 here as fatal. An
       // empty response makes it try the next source.
       if (!mapsToHttp404(error)) throw error
-      exchange.error = error
+      logContext.error = error
       return sendMetadataResponse(context, { value: buildMirrorVersionJson([]), outcome: 'negative' }, responseCache)
     }
   })

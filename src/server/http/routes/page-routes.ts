@@ -143,10 +143,10 @@ export async function sendErrorResponse(
   parts: PageRouteParts,
   error: unknown,
 ): Promise<Response> {
-  const exchange = getHttpExchange(context.env.incoming)
-  const { status, reasonPhrase, headers, body } = toErrorResponse(error, exchange.id, exchange)
+  const logContext = getHttpExchange(context.env.incoming)
+  const { status, reasonPhrase, headers, body } = toErrorResponse(error, logContext.id, logContext)
   context.env.outgoing.statusMessage = reasonPhrase
-  const isSignIn = status === 401 || ['/sso', '/callback'].includes(exchange.route)
+  const isSignIn = status === 401 || ['/sso', '/callback'].includes(logContext.route)
   if (!isSignIn || !isBrowserRequest(context)) return new Response(body, { status, headers })
   const home = getMirrorBaseUrl(context, parts.publicUrl).href
   const next = formatReturnToQuery(context)
@@ -155,7 +155,7 @@ export async function sendErrorResponse(
     sso: `${home}sso${next}`,
     token: `${home}sign-in${next}${next ? '&' : '?'}token`,
   }
-  const page = (await parts.pages()).signIn(toErrorResponseBody(error, exchange.id), links)
+  const page = (await parts.pages()).signIn(toErrorResponseBody(error, logContext.id), links)
   // The challenge for Basic opens the password dialog, which would cover the page.
   const challenge =
     links && context.req.query('token') === undefined ? 'Bearer realm="Terramirror"' : headers['WWW-Authenticate']
@@ -166,7 +166,7 @@ export async function sendErrorResponse(
   )
 }
 
-/** Responds to every request with the error of its exchange. It serves browsers that were denied access. */
+/** Responds to every request with the error in its log context. It serves browsers that were denied access. */
 export function createAccessDeniedApp(parts: PageRouteParts): Hono<HonoNodeEnv> {
   return new Hono<HonoNodeEnv>().all('*', (context) =>
     sendErrorResponse(context, parts, getHttpExchange(context.env.incoming).error),
@@ -206,9 +206,9 @@ export function sendHtml(
 
 /** Logs an error with its request, and returns what a page may show of it. */
 export function recordPageError(incoming: IncomingMessage, error: unknown): ReturnType<BrowsePageRequest['report']> {
-  const exchange = getHttpExchange(incoming)
-  exchange.error = error instanceof Error ? error : new Error(String(error))
-  const { status, body } = toErrorResponse(error, exchange.id, exchange)
+  const logContext = getHttpExchange(incoming)
+  logContext.error = error instanceof Error ? error : new Error(String(error))
+  const { status, body } = toErrorResponse(error, logContext.id, logContext)
   return { ...(JSON.parse(body) as ErrorResponseBody), status }
 }
 

@@ -77,7 +77,7 @@ export function createProviderRegistryRoutes(
   })
 
   routes.get('/:hostname/:namespace/:type/:version/checksums/:digest/:filename', async (context) => {
-    const exchange = recordMatchedRoute(context)
+    const logContext = recordMatchedRoute(context)
     const digest = assertSha256(context.req.param('digest'))
     const id = parseRequestedRelease(context)
     const view = getCallerView(context, formatReleaseName(id))
@@ -87,7 +87,7 @@ export function createProviderRegistryRoutes(
       digest,
       createClientRequestContext(context, instanceId),
     )
-    exchange.outcome = outcome
+    logContext.outcome = outcome
     return context.body(Uint8Array.from(value), 200, fileHeaders(context, value, digest, outcome))
   })
 

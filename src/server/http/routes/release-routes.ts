@@ -51,13 +51,13 @@ export function createReleaseSiteRoutes(parts: ReleaseSiteRouteParts): Hono<Hono
     })
   }
   routes.get('/*', async (context) => {
-    const exchange = recordMatchedRoute(context)
+    const logContext = recordMatchedRoute(context)
     const parsed = parseProgramReleasePath(context.req.path.slice(RELEASES_BASE_PATH.length))
     if (parsed === undefined) throw notMirrored(context)
     const { program, version, filename } = parsed
-    exchange.fields.program = formatProviderAddress(program.address)
+    logContext.fields.program = formatProviderAddress(program.address)
     if (version !== undefined) {
-      exchange.fields.version = version
+      logContext.fields.version = version
       return await serveRelease(context, { program, version, filename }, parts)
     }
     const result = await parts.providers.listVersions(
@@ -82,28 +82,28 @@ async function serveRelease(
   const id = { address: program.address, version }
   const platform = findArchivePlatform(program, version, filename ?? '')
   if (platform !== undefined) {
-    const exchange = getHttpExchange(context.env.incoming)
-    exchange.route = `${RELEASES_BASE_PATH}:program/:version/:filename`
-    exchange.fields.platform = formatPlatform(platform)
+    const logContext = getHttpExchange(context.env.incoming)
+    logContext.route = `${RELEASES_BASE_PATH}:program/:version/:filename`
+    logContext.fields.platform = formatPlatform(platform)
     return await servePackageArchive(context, parts, { ...id, platform }, program.isZipped ? undefined : BINARY)
   }
-  const [view, call] = [getCallerView(context), createClientRequestContext(context, instanceId)]
+  const [view, requestContext] = [getCallerView(context), createClientRequestContext(context, instanceId)]
   const sums = programChecksumsName(program, version)
   const suffix = filename?.startsWith(sums) ? filename.slice(sums.length) : undefined
   if (suffix === '' || program.signatureSuffixes.some((each) => each === suffix)) {
     return send(
       context,
-      await providers.readProgramChecksums(view, id, suffix === '' ? 'sums' : 'signature', call),
+      await providers.readProgramChecksums(view, id, suffix === '' ? 'sums' : 'signature', requestContext),
       BINARY,
     )
   }
   if (suffix !== undefined && program.cosignSuffixes.includes(suffix)) {
-    const result = await providers.describeVersion(view, id, call)
+    const result = await providers.describeVersion(view, id, requestContext)
     const value = result.value[suffix]
     if (typeof value === 'string') return send(context, { ...result, value }, BINARY)
   }
   if (filename !== undefined && (filename !== 'index.json' || program.name !== 'terraform')) throw notMirrored(context)
-  const result = await providers.listPackages(view, id, call)
+  const result = await providers.listPackages(view, id, requestContext)
   const platforms = result.value.map((each) => each.platform)
   if (filename !== undefined)
     return sendMetadataResponse(context, { ...result, value: versionIndex(program, version, platforms) })

@@ -90,7 +90,7 @@ export class GitFetcher {
     this.#assertAllowed(source)
     const { retries, observer, log } = this.#options
     const { url } = source
-    const attempts = new RequestRetrier({
+    const retrier = new RequestRetrier({
       url,
       signal,
       retries,
@@ -99,7 +99,7 @@ export class GitFetcher {
       log,
       random: Math.random,
     })
-    return await attempts.run(async () => {
+    return await retrier.run(async () => {
       await using opened = new AsyncDisposableStack()
       const session = await this.#startSession(opened, signal)
       return await session.run(source, () => work(session, opened))

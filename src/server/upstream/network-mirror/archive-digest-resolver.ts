@@ -43,11 +43,11 @@ export class ArchiveDigestResolver {
   /** When each running download started or last received bytes. */
   readonly #progress = new Map<string, number>()
   readonly #limit = new ConcurrencyLimit(MAX_CONCURRENT_DOWNLOADS)
-  readonly #recentDownloads: RecentDownloadCache
+  readonly #recentlyHashed: RecentDownloadCache
 
   constructor(parts: ArchiveDigestResolverParts) {
     this.#parts = parts
-    this.#recentDownloads = new RecentDownloadCache(parts.maxKeptBytes)
+    this.#recentlyHashed = new RecentDownloadCache(parts.maxKeptBytes)
   }
 
   /**
@@ -87,7 +87,7 @@ export class ArchiveDigestResolver {
   /** Opens an archive, from disk if it was just hashed. After a digest mismatch, the next `get` hashes it again. */
   async open(requested: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream> {
     const download = () => this.#parts.openArchive(new URL(requested.archiveUrl), request)
-    const archive = this.#recentDownloads.open(requested.digest ?? '', download) ?? (await download())
+    const archive = this.#recentlyHashed.open(requested.digest ?? '', download) ?? (await download())
     return {
       get size() {
         return archive.size
@@ -115,7 +115,7 @@ export class ArchiveDigestResolver {
     const path = join(workspace.path, 'package.zip')
     const { digest, size } = await workspace.run(() => this.#download(archive, path, hops))
     const h1 = [...(await hashPackage(path))]
-    this.#recentDownloads.add(digest, { path, size, resources })
+    this.#recentlyHashed.add(digest, { path, size, resources })
     return { digest, h1 }
   }
 

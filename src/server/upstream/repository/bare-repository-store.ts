@@ -75,8 +75,8 @@ const REQUIRED_DIRECTORIES = ['refs', 'objects', 'objects/pack']
 export class BareRepositoryStore implements GitRepositoryStore {
   readonly #parts: BareRepositoryStoreParts
   readonly #responses = new UploadPackResponseCache()
-  readonly #cleanup = new BareRepositoryCleaner()
-  readonly #checks = new RepositoryDamageChecker()
+  readonly #cleaner = new BareRepositoryCleaner()
+  readonly #damageChecker = new RepositoryDamageChecker()
   /** Commits that an origin did not have, so that not every update requests them again. */
   readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: 60 * 60_000 })
   /** Copies whose required directories were recently ensured. */
@@ -255,7 +255,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
   async runMaintenance(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
     const copy = this.#getDirectory(address)
     const inode = await readInodeNumber(copy)
-    if (!(await this.#checks.findsDamagedPacks(copy, signal))) await this.#cleanup.repack(copy, signal)
+    if (!(await this.#damageChecker.findsDamagedPacks(copy, signal))) await this.#cleaner.repack(copy, signal)
     else if (!this.#parts.keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
   }
 
@@ -276,7 +276,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     const inode = await readInodeNumber(copy)
     return await runGitUploadPack(copy, request, async () => {
       const { shutdown: signal, keepsDamaged } = this.#parts
-      const isDamaged = await this.#checks.confirmsDamage(copy, () => this.isIntact(address, { signal }))
+      const isDamaged = await this.#damageChecker.confirmsDamage(copy, () => this.isIntact(address, { signal }))
       if (isDamaged && !keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
       return isDamaged
     })
@@ -289,11 +289,11 @@ export class BareRepositoryStore implements GitRepositoryStore {
   ): Promise<RepositoryUpdateResult> {
     const copy = this.#getDirectory(address)
     if (!(await this.has(address))) return await cloneBareRepository(remote, copy, options)
-    await this.#cleanup.removeLeftovers(copy)
+    await this.#cleaner.removeLeftovers(copy)
     try {
       return await updateBareRepository(remote, copy, options)
     } catch (error) {
-      await this.#cleanup.removeLeftovers(copy)
+      await this.#cleaner.removeLeftovers(copy)
       // Git cannot even list the refs if one of their objects is unreadable.
       const isDamaged =
         !this.#parts.keepsDamaged(address.host) && !(await gitCommandSucceeds(readBranchesAndTags(remote.git, copy)))
@@ -311,7 +311,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     try {
       return (await fetchOffBranchCommits(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
     } finally {
-      await this.#cleanup.removeLeftovers(copy)
+      await this.#cleaner.removeLeftovers(copy)
     }
   }
 

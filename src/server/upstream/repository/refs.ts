@@ -95,7 +95,7 @@ export function planGitRefChanges(cached: GitRefs, offered: GitRefs, releases: R
   return { updated, deleted: [...before.keys()].filter((ref) => !after.has(ref)), missing }
 }
 
-/** The tags that both have, with different commits. */
+/** The tags that both the copy and the remote have, with different commits. */
 export function findMovedTags(cached: GitRefs, offered: GitRefs): MovedTag[] {
   return [...cached.tags].flatMap(([tag, { commit }]) => {
     const other = offered.tags.get(tag)?.commit

@@ -45,14 +45,14 @@ interface Run {
 
 /** The server's side of the program `git-launcher.ts`. It keeps this process alive only while a git runs. */
 export class GitProcessLauncher {
-  readonly #limits: GitLauncherTimeouts
+  readonly #timeouts: GitLauncherTimeouts
   readonly #runs = new Map<number, Run>()
   #child: ChildProcess | undefined
   #idle: NodeJS.Timeout | undefined
   #count = 0
 
-  constructor(limits: GitLauncherTimeouts) {
-    this.#limits = limits
+  constructor(timeouts: GitLauncherTimeouts) {
+    this.#timeouts = timeouts
   }
 
   /**
@@ -105,7 +105,7 @@ export class GitProcessLauncher {
 
   #expectReport(run: Run): void {
     clearTimeout(run.timer)
-    run.timer = setTimeout(() => this.#abandon('does not respond'), this.#limits.replyMs)
+    run.timer = setTimeout(() => this.#abandon('does not respond'), this.#timeouts.replyMs)
   }
 
   #onReport(report: MessageWithRunId<GitLauncherEvent>, socket: Socket | undefined): void {
@@ -155,7 +155,7 @@ export class GitProcessLauncher {
     this.#idle = setTimeout(() => {
       if (this.#child?.connected) this.#child.disconnect()
       this.#child = undefined
-    }, this.#limits.idleMs).unref()
+    }, this.#timeouts.idleMs).unref()
   }
 }
 
