@@ -77,7 +77,7 @@ export interface ModuleCallBlock {
   readonly line: number
 }
 
-/** The `ProviderUse.key` of an import into a child module. */
+/** The `ImplicitProviderRequirement.key` of an import into a child module. */
 export const CHILD_MODULE_IMPORT_KEY = 'module'
 
 const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const

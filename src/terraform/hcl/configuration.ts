@@ -130,10 +130,10 @@ export class ModuleFileMerger {
       const faulty = declarations.some((each) => each.faulty)
       const first = declarations[0]
       if (first === undefined) continue
-      const place = { file: (explicit ?? first).file, line: explicit?.source?.line ?? first.line }
+      const location = { file: (explicit ?? first).file, line: explicit?.source?.line ?? first.line }
       const source = faulty
         ? undefined
-        : this.#orReport(place, () =>
+        : this.#orReport(location, () =>
             explicit?.source === undefined
               ? this.#impliedSource(name)
               : parseProviderSource(explicit.source.text, this.#registry),

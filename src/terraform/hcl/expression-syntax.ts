@@ -11,7 +11,7 @@ const PRECEDENCE: ReadonlyMap<string, number> = new Map(
   ['||', '&&', '== !=', '< <= > >=', '+ -', '* / %'].flatMap((level, n) => level.split(' ').map((each) => [each, n])),
 )
 const KEYWORDS: ReadonlyMap<string, HclExpression> = new Map(Object.entries({ true: true, false: false, null: null }))
-const GRAMMAR = { readExpression: readHclExpression, readLoopHead }
+const EXPRESSION_READERS = { readExpression: readHclExpression, readLoopHead }
 
 /** @throws FileFault */
 export function readHclExpression(cursor: HclCursor): HclExpression {
@@ -27,7 +27,7 @@ export function readHclExpression(cursor: HclCursor): HclExpression {
  * @throws FileFault
  */
 export function readQuotedString(cursor: HclCursor): HclExpression {
-  return new HclTemplateReader(cursor, GRAMMAR, { end: 'quote' }).read()
+  return new HclTemplateReader(cursor, EXPRESSION_READERS, { end: 'quote' }).read()
 }
 
 /**
@@ -35,7 +35,7 @@ export function readQuotedString(cursor: HclCursor): HclExpression {
  * @throws FileFault
  */
 export function parseHclTemplate(text: string): HclExpression {
-  return new HclTemplateReader(new HclCursor(text), GRAMMAR, { end: 'text' }).read()
+  return new HclTemplateReader(new HclCursor(text), EXPRESSION_READERS, { end: 'text' }).read()
 }
 
 /**
@@ -104,7 +104,7 @@ function readTerm(cursor: HclCursor): HclExpression {
   const number = cursor.match(NUMBER)
   if (number !== undefined) return Number(number)
   const marker = cursor.match(HEREDOC)?.replace(/^<<-?|\s+$/g, '')
-  if (marker !== undefined) return new HclTemplateReader(cursor, GRAMMAR, { end: 'marker', marker }).read()
+  if (marker !== undefined) return new HclTemplateReader(cursor, EXPRESSION_READERS, { end: 'marker', marker }).read()
   throw cursor.fault('Invalid expression: expected a value')
 }
 

@@ -33,8 +33,8 @@ export function parseWithinLimits<T>(text: string, parse: () => T): T {
 /** Converts a fault to a `MirrorError` that names the file. */
 export function toInvalidFileError(file: string, fault: FileFault): MirrorError<'CONFIGURATION_FILE_INVALID'> {
   const { line, message: reason } = fault
-  const place = line === undefined ? file : `${file}:${line}`
-  return new MirrorError('CONFIGURATION_FILE_INVALID', `${place}: ${reason}`, {
+  const location = line === undefined ? file : `${file}:${line}`
+  return new MirrorError('CONFIGURATION_FILE_INVALID', `${location}: ${reason}`, {
     file,
     reason,
     ...(line === undefined ? {} : { line }),

@@ -42,15 +42,15 @@ export function extractModulePaths(text: string, directory: string): string[] {
 }
 
 /** Finds paths that leave the package or do not exist. Returns sentences with their remedy. */
-export function checkFileReferences(texts: readonly ModuleString[], files: readonly string[]) {
+export function checkFileReferences(candidates: readonly ModuleString[], files: readonly string[]) {
   const errors = new Map<string, string>()
   const warnings = new Map<string, string>()
-  const outputs = texts.flatMap(({ text, file, isOutput }) =>
+  const outputs = candidates.flatMap(({ text, file, isOutput }) =>
     isOutput ? extractModulePaths(text, getParentPath(file)) : [],
   )
   const creators = outputs.filter((pattern) => /[^*/]/.test(pattern)).map(createPathMatcher)
   const existing = withDirectories([...files, ...outputs])
-  for (const { text, file, line } of texts) {
+  for (const { text, file, line } of candidates) {
     for (const [index, path] of extractModulePaths(text, getParentPath(file)).entries()) {
       if (existing.has(path)) continue
       const subject = `${file}:${line} uses ${path}, which`
@@ -70,7 +70,7 @@ export function isOutsidePackage(path: string): boolean {
   return `${path}/`.startsWith('../')
 }
 
-/** The text of an expression, as in `ModuleString`. */
+/** The text of an expression, as in `FileReferenceCandidate`. */
 export function expressionToPathPattern(node: HclExpression, lookUp?: (name: string) => string | undefined): string {
   const inner = (part: HclExpression = null): string => expressionToPathPattern(part, lookUp)
   if (typeof node === 'string') return node

@@ -132,13 +132,13 @@ function decode(bytes: Buffer): string {
 }
 
 function describe({ file, line, kind, reason, directory = '' }: ScanProblem): string {
-  const place = `${file}:${line}`
+  const location = `${file}:${line}`
   const sentence = reason.replace(/\.$/, '')
-  if (kind === 'unknown') return `${place} was not checked: ${sentence}.`
-  if (kind !== 'missing') return `${place} is not valid: ${sentence}.`
+  if (kind === 'unknown') return `${location} was not checked: ${sentence}.`
+  if (kind !== 'missing') return `${location} is not valid: ${sentence}.`
   return isOutsidePackage(directory)
-    ? `${place} calls ${directory}, which is outside the module. Publish it as its own module and call it by its address, or publish a directory that contains both.`
-    : `${place} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
+    ? `${location} calls ${directory}, which is outside the module. Publish it as its own module and call it by its address, or publish a directory that contains both.`
+    : `${location} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
 }
 
 /** Checks what the requirement scan ignores: block types, the encoding, and paths like `"${path.module}/…"`. */

@@ -95,13 +95,13 @@ export async function scanRootModule(
     return value === undefined ? undefined : type.read(value)
   }
   const tests = await readTests(directory, scan)
-  const merge = await mergeFiles(directory, names, scan)
+  const merger = await mergeFiles(directory, names, scan)
   // Only OpenTofu installs the providers that test files configure.
   for (const { file, body } of scan.client === 'tofu' ? tests : []) {
     for (const { labels, line } of getBlocksOfType(body, 'provider'))
-      merge.addTestProvider({ provider: labels[0] ?? '', file, line })
+      merger.addTestProvider({ provider: labels[0] ?? '', file, line })
   }
-  const configuration = merge.merged()
+  const configuration = merger.merged()
   if (configuration.hasBackend || tests.length > 0) scan.requirements.roots.add(path)
   const scope = await scanConfiguration(configuration, directory, scan, { inputs })
   // A directory that only tests call stays a root: it is often an example.
@@ -148,7 +148,7 @@ export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: R
   )
 }
 
-/** Adds the providers of a lock file. Their registry tells which client wrote it. */
+/** Adds the providers of a lock file. Their registry identifies the client that wrote it. */
 export function addLockedProviders(
   providers: readonly (LockedProvider & RequirementLocation)[],
   tree: SourceTree,
@@ -220,8 +220,8 @@ export async function scanModuleCall(
   const isComputed = ['source', 'version'].some((each) => typeof (attributes.get(each)?.value ?? '') !== 'string')
   const origin =
     isComputed && directory.tree.files.exists === undefined ? { ...at('source'), optional: true } : at('source')
-  const asModule: CalledModuleScanner = (called, inner, how) =>
-    scanModuleRequirements(called, inner, { ...how, inputs })
+  const asModule: CalledModuleScanner = (called, inner, callContext) =>
+    scanModuleRequirements(called, inner, { ...callContext, inputs })
   await followModuleCall(
     { from: directory, source, version: version || undefined, origin },
     childScan(scan, name),
@@ -299,7 +299,7 @@ async function mergeFiles(
   names: readonly string[],
   scan: RequirementScan,
 ): Promise<ModuleFileMerger> {
-  const merge = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
+  const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
   const files = selectFilesForClient(names, 'module', scan.client)
   for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
     const file = joinSourcePath(path, name)
@@ -307,11 +307,11 @@ async function mergeFiles(
       tree.memoize(`declarations ${file}`, () =>
         tree.retain(readFileDeclarations(tree.parse(file, MODULE_BLOCK_SCHEMA))),
       )
-    if (isOverrideFile(name)) merge.override(file, parse)
-    else merge.add(file, parse)
+    if (isOverrideFile(name)) merger.override(file, parse)
+    else merger.add(file, parse)
     await yieldToEventLoop(scan)
   }
-  return merge
+  return merger
 }
 
 async function readTests(

@@ -61,7 +61,7 @@ export class InstallationMethodMatcher {
     })
   }
 
-  /** Whether the client looks for the provider in this source. `*` in `provider` is a name that no pattern mentions. */
+  /** Whether the client uses this method for the provider. `*` in `provider` is a name that no pattern mentions. */
   matches({ include, exclude }: InstallationMethod, provider: InstallationPattern): boolean {
     const isNamed = (texts: InstallationMethod['include']) => this.#parse(texts).some((each) => covers(each, provider))
     return !isNamed(exclude) && (include.length === 0 || isNamed(include))

@@ -83,7 +83,7 @@ export interface RequirementScan {
   readonly isExtra?: boolean
   /** The key of the module that is being read, which is empty for the root. Set it to get the keys of calls. */
   readonly key?: string | undefined
-  /** Counts the directories read for this root, because nested module calls multiply. */
+  /** Counts the module calls of this root, because nested calls multiply. */
   readonly visits: { count: number }
   readonly signal?: AbortSignal | undefined
 }

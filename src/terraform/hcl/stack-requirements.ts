@@ -30,26 +30,26 @@ export async function scanTerraformStack(
   caller: Omit<ModuleCaller, 'inputs'> = {},
 ): Promise<void> {
   const { tree, path } = directory
-  const merge = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
+  const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
   const calls: (HclBlock & { readonly file: string })[] = []
   for (const name of selectFilesForClient((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
     const file = joinSourcePath(path, name)
-    merge.add(file, () => {
+    merger.add(file, () => {
       const { attributes, blocks } = tree.parse(file, SCHEMA)
       for (const block of blocks) if (Object.hasOwn(CALL_BLOCKS, block.type)) calls.push({ ...block, file })
       return readFileDeclarations({ attributes, blocks: blocks.filter(({ type }) => DECLARATION_BLOCKS.has(type)) })
     })
     await yieldToEventLoop(scan)
   }
-  const configuration = merge.merged()
+  const configuration = merger.merged()
   addDeclaredProviders(configuration, tree, scan)
   const scope = createModuleScope(configuration, { directory, root: path, inputs: () => undefined })
   for (const { type, labels, body, file, line } of calls) {
     const { attributes } = body
     const given = attributes.get('inputs')
     const inputs = (name: string) => given && asHclObject(evaluateExpression(given.value, scope)).get(name)?.()
-    const asComponent: CalledModuleScanner = (called, inner, how) =>
-      scanModuleRequirements(called, inner, { ...how, inputs })
+    const asComponent: CalledModuleScanner = (called, inner, callContext) =>
+      scanModuleRequirements(called, inner, { ...callContext, inputs })
     const call = { name: labels[0] ?? type, attributes, file, line }
     await scanModuleCall(
       call,

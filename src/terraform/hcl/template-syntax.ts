@@ -23,16 +23,16 @@ const ESCAPED: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '
 /** Reads one string or heredoc. An indented heredoc keeps its indentation, which no source or version depends on. */
 export class HclTemplateReader {
   readonly #cursor: HclCursor
-  readonly #grammar: ExpressionGrammar
-  readonly #form: TemplateTerminator
+  readonly #readers: ExpressionGrammar
+  readonly #terminator: TemplateTerminator
   readonly #line: number
   /** The last sequence ended with `~}`. */
   #trimsNext = false
 
-  constructor(cursor: HclCursor, grammar: ExpressionGrammar, form: TemplateTerminator) {
+  constructor(cursor: HclCursor, readers: ExpressionGrammar, terminator: TemplateTerminator) {
     this.#cursor = cursor
-    this.#grammar = grammar
-    this.#form = form
+    this.#readers = readers
+    this.#terminator = terminator
     this.#line = cursor.line
   }
 
@@ -52,7 +52,7 @@ export class HclTemplateReader {
       const { text, opener } = this.#readLiteral()
       if (text !== '') parts.push(text)
       if (opener === '${') {
-        parts.push(this.#close(() => this.#grammar.readExpression(cursor)))
+        parts.push(this.#close(() => this.#readers.readExpression(cursor)))
         continue
       }
       const directive = opener === undefined ? '' : (cursor.nested(true, () => cursor.name()) ?? '?')
@@ -69,14 +69,14 @@ export class HclTemplateReader {
   }
 
   #readIf(): HclExpression {
-    const test = this.#close(() => this.#grammar.readExpression(this.#cursor))
+    const test = this.#close(() => this.#readers.readExpression(this.#cursor))
     const { parts, end } = this.#readUntil(['else', 'endif'])
     const otherwise = end === 'else' ? this.#readUntil(['endif']).parts : []
     return { kind: 'condition', test, yes: { kind: 'template', parts }, no: { kind: 'template', parts: otherwise } }
   }
 
   #readFor(): HclExpression {
-    const head = this.#close(() => this.#grammar.readLoopHead(this.#cursor))
+    const head = this.#close(() => this.#readers.readLoopHead(this.#cursor))
     const value: HclExpression = { kind: 'template', parts: this.#readUntil(['endfor']).parts }
     return { kind: 'call', name: 'join', args: ['', { ...head, value }], spreads: false }
   }
@@ -114,7 +114,7 @@ export class HclTemplateReader {
   /** Applies the `~` markers around a text. Outside quotes, each of them reaches only one line. */
   #strip(text: string, trimsEnd: boolean): string {
     if (!this.#trimsNext && !trimsEnd) return text
-    const lines = this.#form.end === 'quote' ? [text] : text.split(/(?<=\n)/)
+    const lines = this.#terminator.end === 'quote' ? [text] : text.split(/(?<=\n)/)
     if (this.#trimsNext) lines[0] = lines[0]?.trimStart() ?? ''
     if (trimsEnd) lines.push(lines.pop()?.trimEnd() ?? '')
     return lines.join('')
@@ -122,7 +122,7 @@ export class HclTemplateReader {
 
   #readChunk(): string | undefined {
     const cursor = this.#cursor
-    const isQuoted = this.#form.end === 'quote'
+    const isQuoted = this.#terminator.end === 'quote'
     const plain = cursor.match(isQuoted ? QUOTED_TEXT : LINE_TEXT) ?? cursor.match(SIGIL)?.slice(-2)
     if (plain !== undefined || cursor.text[cursor.offset] !== '\\') return plain
     const sequence = cursor.match(ESCAPE)
@@ -133,20 +133,21 @@ export class HclTemplateReader {
   #takeEnd(): boolean {
     const cursor = this.#cursor
     const { text, offset } = cursor
-    const form = this.#form
-    if (form.end === 'marker') {
-      if (text[offset - 1] === '\n' && cursor.match(REST_OF_LINE)?.trim() === form.marker) return true
+    const terminator = this.#terminator
+    if (terminator.end === 'marker') {
+      if (text[offset - 1] === '\n' && cursor.match(REST_OF_LINE)?.trim() === terminator.marker) return true
       cursor.offset = offset
       return false
     }
-    if (form.end === 'text') return offset === text.length
+    if (terminator.end === 'text') return offset === text.length
     if (text[offset] !== '"') return false
     cursor.offset += 1
     return true
   }
 
   #unterminated(): FileFault {
-    if (this.#form.end === 'quote') return this.#cursor.fault('Invalid multi-line string: it does not end on its line')
+    if (this.#terminator.end === 'quote')
+      return this.#cursor.fault('Invalid multi-line string: it does not end on its line')
     return new FileFault('Unterminated template string: the end marker of the heredoc is missing', this.#line - 1)
   }
 }

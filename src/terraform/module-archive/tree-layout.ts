@@ -62,12 +62,12 @@ export function flattenModuleTree<Content>(
     if (++count > limits.files) throw tooManyFiles(limits)
     insert(root, entry)
   }
-  const flattener = new TreeFlattener(root, limits)
-  flattener.add(stripTopDirectory ? onlyDirectory(root) : root, [])
-  if (flattener.files.size === 0) throw invalidModuleError('there are no files in it')
+  const resolver = new LinkResolver(root, limits)
+  resolver.add(stripTopDirectory ? onlyDirectory(root) : root, [])
+  if (resolver.files.size === 0) throw invalidModuleError('there are no files in it')
   // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
-  const sorted = [...flattener.files].sort(([a], [b]) => (a < b ? -1 : 1))
-  return { files: new Map(sorted), notes: flattener.notes }
+  const sorted = [...resolver.files].sort(([a], [b]) => (a < b ? -1 : 1))
+  return { files: new Map(sorted), notes: resolver.notes }
 }
 
 /** The error for a module whose files cannot be served. */
@@ -140,7 +140,7 @@ function onlyDirectory<C>(root: Directory<C>): Directory<C> {
   )
 }
 
-class TreeFlattener<C> {
+class LinkResolver<C> {
   readonly files = new Map<string, FlattenedModuleFile<C>>()
   readonly notes: string[] = []
   readonly #root: Directory<C>

@@ -19,7 +19,7 @@ export interface UnpackJob {
 
 /**
  * Unpacks an archive of any format that clients support into the spool file. Names and links are returned unchanged,
- * for `flattenModuleTree` to check.
+ * for `resolveModuleTreeLinks` to check.
  * @throws MirrorError `MODULE_INVALID`
  */
 export async function unpackModuleArchive({

@@ -12,8 +12,8 @@ export const DIRECT_DOWNLOAD_CHECK_PATH = 'v1/client/direct'
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
 
 /**
- * Names the client's identity so far. A JWT that no longer matches it is rejected, instead of falling back to a later
- * identity or `auth.anonymous`.
+ * Names the client's identity so far. Its JWT is then rejected instead of falling back to a later identity or
+ * `auth.anonymous`.
  */
 export const REQUIRE_IDENTITY_HEADER = 'terramirror-require-identity'
 

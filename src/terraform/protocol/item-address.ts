@@ -60,8 +60,11 @@ export const ITEM_KINDS = Object.keys(ITEM_ADDRESS_SYNTAX) as readonly ItemKind[
 export type PerItemKind<T> = { readonly [K in ItemKind]: { at(address: AddressByItemKind[K]): T } }
 
 /** The implementation for an item's kind, bound to its address. */
-export function dispatchByItemKind<T, K extends ItemKind>(kinds: PerItemKind<T>, { kind, address }: ItemAddress<K>): T {
-  return kinds[kind].at(address)
+export function dispatchByItemKind<T, K extends ItemKind>(
+  handlers: PerItemKind<T>,
+  { kind, address }: ItemAddress<K>,
+): T {
+  return handlers[kind].at(address)
 }
 
 /** Detects the kind from a name that begins with a full address. Does not validate the segments. */
@@ -96,10 +99,10 @@ export function formatItemAddress<K extends ItemKind>({ kind, address }: ItemAdd
   return ITEM_ADDRESS_SYNTAX[kind].format(address)
 }
 
-/** `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or as much of it as the scope has. */
-export function formatItemName(scope: ItemScope): string {
-  const { version, platform } = scope
-  return [formatItemAddress(scope), version, platform && formatPlatform(platform)].filter(Boolean).join(' ')
+/** `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or as much of it as the selector has. */
+export function formatItemName(selector: ItemScope): string {
+  const { version, platform } = selector
+  return [formatItemAddress(selector), version, platform && formatPlatform(platform)].filter(Boolean).join(' ')
 }
 
 /**

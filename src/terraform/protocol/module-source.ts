@@ -36,7 +36,7 @@ export interface HttpArchiveSource {
   /** From `archive=`, else from the suffix of the path. Undefined if only the content can tell. */
   readonly format: ArchiveFormat | undefined
   readonly checksum: ModuleSourceChecksum | undefined
-  /** The path below the root, as written, or empty. A leading `*` stands for the only top-level directory. */
+  /** The path below the root, as written; empty for the root. A leading `*` stands for the only top-level directory. */
   readonly subfolder: string
   readonly login: BasicAuthLogin | undefined
 }

@@ -19,7 +19,7 @@ export function parseSha256(text: string): Sha256 | undefined {
 }
 
 /**
- * As `parseSha256`, for text that must be a digest.
+ * Parses text that must be a digest.
  * @throws MirrorError `INVALID_ADDRESS`
  */
 export function assertSha256(text: string): Sha256 {

@@ -29,7 +29,7 @@ export function toPlatform(os: unknown, arch: unknown): Platform | undefined {
   return isValid ? { os, arch } : undefined
 }
 
-/** As `parsePlatform`; undefined for any other text. */
+/** Like `parsePlatform`, but returns undefined for invalid text. */
 export function tryParsePlatform(text: string): Platform | undefined {
   const [os, arch, ...rest] = text.split('_', 3)
   return rest.length > 0 ? undefined : toPlatform(os, arch)

@@ -119,7 +119,10 @@ export function parseExactVersion(text: string): Version | undefined {
   return version === text.replace(/^v/, '') ? version : undefined
 }
 
-/** As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15. Other text is unchanged. */
+/**
+ * As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15, not 1.15.0. Other text is
+ * unchanged.
+ */
 export function partialVersionToConstraint(text: string): string {
   return text.replace(/^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/, '~> $1.0')
 }

@@ -46,7 +46,7 @@ const FORWARDED_FIELDS = ['protocols', 'os', 'arch', 'filename', 'shasum'] as co
  * that the origin omits, and `packages` if it is undefined.
  */
 export function buildDownloadMetadata(
-  given: JsonObject,
+  originMetadata: JsonObject,
   parts: {
     readonly links: ProviderDownloadLinks
     readonly signingKeys: JsonValue | undefined
@@ -57,17 +57,17 @@ export function buildDownloadMetadata(
   const add = (key: string, value: JsonValue | undefined): void => {
     if (value !== undefined) metadata[key] = value
   }
-  for (const key of FORWARDED_FIELDS) add(key, given[key])
+  for (const key of FORWARDED_FIELDS) add(key, originMetadata[key])
   metadata.download_url = parts.links.archive
-  if (isNonBlankString(given.shasums_url)) metadata.shasums_url = parts.links.sums
-  if (isNonBlankString(given.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
+  if (isNonBlankString(originMetadata.shasums_url)) metadata.shasums_url = parts.links.sums
+  if (isNonBlankString(originMetadata.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
   add('signing_keys', parts.signingKeys)
   add('packages', parts.packages)
   return metadata
 }
 
-export function isNonBlankString(reference: JsonValue | undefined): boolean {
-  return typeof reference === 'string' && reference.trim() !== ''
+export function isNonBlankString(value: JsonValue | undefined): boolean {
+  return typeof value === 'string' && value.trim() !== ''
 }
 
 /** The service discovery document of the mirror's own host; the bases may be relative to it. */

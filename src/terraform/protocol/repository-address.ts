@@ -47,7 +47,7 @@ export function parseRepositoryAddress(host: string, path: string): RepositoryAd
   throw invalid(path, 'expected a path such as OWNER/NAME, whose parts begin with neither a dot nor a dash')
 }
 
-/** As `parseRepositoryAddress`; undefined for an invalid address. */
+/** Like `parseRepositoryAddress`, but returns undefined for an invalid address. */
 export function tryParseRepositoryAddress(host: string, path: string): RepositoryAddress | undefined {
   return parseOrUndefined(() => parseRepositoryAddress(host, path))
 }

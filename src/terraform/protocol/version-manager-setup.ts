@@ -5,7 +5,9 @@ export function tfenvRemoteUrl(baseUrl: string): string {
   return `${baseUrl}${PROGRAM_RELEASES_PATH}${MIRRORED_PROGRAMS.terraform.address.hostname}`
 }
 
-/** A shell script that points version managers at a mirror. It has no credentials, because they print their URLs. */
+/**
+ * A shell script that points version managers at a mirror. It has no credentials, because these tools print their URLs.
+ */
 export function formatVersionManagerSetup(baseUrl: string, programs: readonly string[]): string {
   const base = baseUrl.replaceAll("'", '%27')
   const releases = `${base}${PROGRAM_RELEASES_PATH}`

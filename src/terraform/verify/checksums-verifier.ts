@@ -156,7 +156,7 @@ function missingSumsUrlError({ filename, documentUrl }: PublishedPlatform): Mirr
   return new MirrorError('CHECKSUMS_INVALID', message, { reason, upstreamUrl })
 }
 
-/** @throws MirrorError `CHECKSUMS_INVALID` if the origin does not have it, else the error of the fetch as it is */
+/** @throws MirrorError `CHECKSUMS_INVALID` if the origin has no SHA256SUMS, or else the original fetch error */
 function requireSums({ sums, sumsUrl }: UnverifiedChecksums): Uint8Array {
   if (!(sums instanceof MirrorError)) return sums
   const status = findAbsentStatus(sums)
@@ -166,7 +166,7 @@ function requireSums({ sums, sumsUrl }: UnverifiedChecksums): Uint8Array {
   throw new MirrorError('CHECKSUMS_INVALID', message, { reason: `checksums ${status}`, upstreamUrl }, sums)
 }
 
-/** @throws MirrorError `SIGNATURE_MISSING` if the origin does not have it, else the error of the fetch as it is */
+/** @throws MirrorError `SIGNATURE_MISSING` if the origin has no signature, or else the original fetch error */
 function requireSignature(checksums: UnverifiedChecksums): Uint8Array {
   const { signature, sumsUrl } = checksums
   if (signature === undefined) {

@@ -18,7 +18,8 @@ const CLOSED = 'the hasher is closed'
 /**
  * Computes `h1:` hashes in one worker thread, one zip at a time. Inflating shares the thread pool with all file reads,
  * so concurrent jobs would slow down serving archives. The worker starts with the first job, ends when idle, and never
- * keeps the process alive. If it crashes or hangs, only its current job fails.
+ * keeps the process alive. If it crashes or hangs, its current job returns no hashes, and the next job starts a new
+ * worker.
  */
 export class PackageHasher implements AsyncDisposable {
   readonly #jobTimeoutMs: number

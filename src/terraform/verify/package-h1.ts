@@ -104,7 +104,7 @@ async function hashEntry(package_: Package, entry: Entry, name: string): Promise
   let crc = 0
   await readEntry(package_, entry, (chunk) => {
     size += chunk.length
-    // yauzl checks sizes only when it inflates, and never checks the CRC-32.
+    // We inflate the entry ourselves, so yauzl does not check its size. It never checks the CRC-32.
     if (size > entry.uncompressedSize) throw new Error(`more contents than stated in ${quote(name)}`)
     crc = crc32(chunk, crc)
     hash.update(chunk)

@@ -153,7 +153,7 @@ export async function startSignatureVerification(
   return { verified: result.verified, data: data as unknown }
 }
 
-/** The earlier expiration of the primary key and the subkey, in milliseconds. May be Infinity. */
+/** The earlier expiration of the primary key and the subkey, in milliseconds since 1970. May be Infinity. */
 export async function getKeyExpirationTime(key: Key, issuer: Key | Subkey): Promise<number> {
   const { openpgp, config } = await loadOpenPgp()
   const ends = [await key.getExpirationTime(undefined, config)]

@@ -39,8 +39,8 @@ export async function createStreamSigner(key: PrivateKey, keyId: KeyID): Promise
 }
 
 /**
- * Undefined if the candidate's key made its signature over `data`, and otherwise the reason.
- * @throws what `data` throws
+ * Returns undefined if the candidate's key made its signature over `data`, and otherwise the reason.
+ * @throws any error from reading `data`
  */
 export async function findSignatureMismatch(
   data: AsyncIterable<Uint8Array>,

@@ -54,7 +54,7 @@ export class GeneratedFileContents {
         for (const each of expression.parts) this.#write({ expression: each, scope })
         return
       }
-      const position = this.#positionOf(expression)
+      const position = this.#getRelevance(expression)
       if (position === 'name') this.#append(`name${++this.#names}`)
       else if (position === 'value') this.outline?.defer(() => this.#evaluateLater(part))
       else if (
@@ -68,7 +68,7 @@ export class GeneratedFileContents {
     })
   }
 
-  #positionOf(expression: HclExpression): InterpolationRole {
+  #getRelevance(expression: HclExpression): InterpolationRole {
     if (this.outline === undefined) return 'needed'
     const { position, endsWithLine } = this.outline
     // A directive may begin in one statement or comment, and contain the next ones.

@@ -137,11 +137,11 @@ export class TerragruntFile implements TerragruntLayer {
       return new TerragruntFile(path, context)
     } catch (error) {
       if (!(error instanceof FileFault)) throw error
-      const place = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
+      const location = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
       const isMissing = context.visible.files.exists?.(path) === false
       throw isMissing
-        ? new NotConstant(`${place} does not exist`, MISSING_FILE_REMEDY)
-        : new NotConstant(`${place}: ${error.message}`)
+        ? new NotConstant(`${location} does not exist`, MISSING_FILE_REMEDY)
+        : new NotConstant(`${location}: ${error.message}`)
     }
   }
 

@@ -65,8 +65,9 @@ export async function generateTerragruntFiles(
   const blocks = new Map<string, Block>()
   for (const layer of layers) {
     const at = (line = 1) => locateRequirement({ ...unit, path: layer.path }, line, scan)
-    const attribute = at(layer.body.attributes.get('generate')?.line)
-    const found = evaluateOrReport('the generate attribute', attribute, scan, () => listGenerateBlocks(layer)) ?? []
+    const attributeLocation = at(layer.body.attributes.get('generate')?.line)
+    const found =
+      evaluateOrReport('the generate attribute', attributeLocation, scan, () => listGenerateBlocks(layer)) ?? []
     for (const { label, line, settings } of found)
       blocks.set(label, { what: `the generate block "${label}"`, origin: at(line), settings })
   }

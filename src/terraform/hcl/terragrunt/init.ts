@@ -56,7 +56,7 @@ export class TerragruntInitScanner {
   async read(module: SourceDirectory, scan: RequirementScan, subdirectory?: string): Promise<void> {
     const all: InitRequirements[] = []
     for (const generated of this.#outcomes) all.push(await this.#readCopy(module, generated, scan, subdirectory))
-    // Discard outcomes that the client would reject, unless it would reject all of them.
+    // Keep the outcomes with the fewest errors: one that the client would reject is unlikely to be the real one.
     const countFaults = ({ problems }: InitRequirements) => problems.filter(({ kind }) => kind !== 'unknown').length
     const fewest = Math.min(...all.map(countFaults))
     const isSeparate = all.length > 1 || this.#ignoresOwnLock()
