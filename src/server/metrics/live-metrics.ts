@@ -18,8 +18,8 @@ export interface LiveMetricSources {
 /** A file system that does not respond must not hold up the metrics. */
 const STATFS_MS = 1_000
 
-export function registerLiveMetrics(metrics: Metrics, values: LiveMetricSources): void {
-  const { isReady, origins, countItems, certificates, dataDir } = values
+export function registerLiveMetrics(metrics: Metrics, sources: LiveMetricSources): void {
+  const { isReady, origins, countItems, certificates, dataDir } = sources
   metrics.onRead(() => {
     metrics.instance.setReady(isReady())
     metrics.upstream.setOriginStates(origins())

@@ -3,20 +3,20 @@ import { VERIFICATION_ERROR_CODES } from '../../base/errors.ts'
 import type { FetchObserver } from '../cache/observer.ts'
 
 export class VerificationMetrics implements FetchObserver {
-  readonly #hiddenVersions: Counter<'verdict'>
+  readonly #results: Counter<'verdict'>
   readonly #releaseChanges: Counter
   readonly #downloads: Gauge
 
   constructor(registry: Registry) {
     const registers = [registry]
-    this.#hiddenVersions = new Counter({
+    this.#results = new Counter({
       name: 'terramirror_verification_verdicts_total',
       help: 'Verification results of provider packages. For an accepted package, the verdict is signed-checksums, unsigned-checksums or stated-checksum. For a rejected package, it is the error code.',
       labelNames: ['verdict'],
       registers,
     })
     // Prometheus cannot compute the increase of a series that appears later, so these start at zero.
-    for (const verdict of VERIFICATION_ERROR_CODES) this.#hiddenVersions.inc({ verdict }, 0)
+    for (const verdict of VERIFICATION_ERROR_CODES) this.#results.inc({ verdict }, 0)
     this.#releaseChanges = new Counter({
       name: 'terramirror_release_changes_total',
       help: 'How often an origin offered different files for a known version.',
@@ -30,7 +30,7 @@ export class VerificationMetrics implements FetchObserver {
   }
 
   verificationEnded(verdict: Parameters<FetchObserver['verificationEnded']>[0]): void {
-    this.#hiddenVersions.inc({ verdict })
+    this.#results.inc({ verdict })
   }
 
   /** Called with the name of each changed release whose first copy is kept. */

@@ -95,16 +95,16 @@ const MISSING_VERSION_MS = 5_000
  */
 export class VersionListCache<Address extends { readonly hostname: Hostname }, List extends OriginVersionList> {
   readonly #parts: VersionListCacheParts
-  readonly #kind: VersionListFetcher<Address, List>
+  readonly #fetcher: VersionListFetcher<Address, List>
   readonly #revalidator: Revalidator<Entry<List>>
   /** A list may have thousands of entries: each stored object is parsed only once. */
   readonly #parsed = new WeakMap<object, List>()
   /** When each list was last refreshed because a version was missing. */
   readonly #forcedAt = new LRUCache<string, number>({ max: 5_000 })
 
-  constructor(parts: VersionListCacheParts, kind: VersionListFetcher<Address, List>) {
+  constructor(parts: VersionListCacheParts, fetcher: VersionListFetcher<Address, List>) {
     this.#parts = parts
-    this.#kind = kind
+    this.#fetcher = fetcher
     this.#revalidator = new Revalidator(parts)
   }
 
@@ -132,7 +132,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     }
     if (listed !== undefined) return listed
     if (result.reason !== undefined) throw result.reason
-    const name = this.#kind.formatAddress(address)
+    const name = this.#fetcher.formatAddress(address)
     throw new MirrorError('VERSION_NOT_FOUND', `${name} has no version ${version} at its origin`, {
       address: name,
       version,
@@ -200,13 +200,13 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     try {
       const at = now()
       using memory = new DisposableStack()
-      const list = await this.#kind.fetch(address, { signal, hops, memory })
+      const list = await this.#fetcher.fetch(address, { signal, hops, memory })
       const { problems } = list
       if (problems.length > 0) {
-        const { name, formatAddress } = this.#kind
+        const { name, formatAddress } = this.#fetcher
         log.warn({ [name]: formatAddress(address), problems }, 'skipped entries in the version list of an origin')
       }
-      await this.#parts.onList?.(this.#kind.formatAddress(address), list, async () => {
+      await this.#parts.onList?.(this.#fetcher.formatAddress(address), list, async () => {
         const found = (await this.#find(key))?.found
         return found && 'list' in found ? found.list : undefined
       })
@@ -229,7 +229,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     const { at, found } = entry
     const stored = 'list' in found ? { at, value: found.list } : { at, absent: serializeMirrorError(found.absent) }
     await this.#parts.cache.set(this.#key(address), stored)
-    this.#kind.onChange?.(address)
+    this.#fetcher.onChange?.(address)
     return entry
   }
 
@@ -239,7 +239,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     // A time in the future means that the clock was set back: the entry must not stay fresh until then.
     const at = stored.at > this.#parts.now() ? 0 : stored.at
     if ('value' in stored) {
-      const list = this.#parsed.get(stored) ?? this.#kind.parse(stored.value)
+      const list = this.#parsed.get(stored) ?? this.#fetcher.parse(stored.value)
       if (list === undefined) return undefined
       this.#parsed.set(stored, list)
       return { at, found: { list } }
@@ -259,7 +259,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   }
 
   #key(address: Address): string {
-    const { name, formatAddress } = this.#kind
+    const { name, formatAddress } = this.#fetcher
     return `${KEY_PREFIXES[name]} ${formatAddress(address)}`
   }
 }

@@ -30,13 +30,13 @@ export interface DiskSpaceMonitorParts {
   readonly limits: DiskSpaceLimits
   /** Keeps the measured disk usage for the next start: measuring a large cache takes a minute. */
   readonly memory: MetadataCache
-  /** As in `DiskSpaceLedgerParts`. */
+  /** See `DiskSpaceLedgerParts.diskFree`. */
   readonly diskFree: () => Promise<number>
   readonly shutdown: AbortSignal
   readonly log: Log
   /** Called after every change of the stored bytes. */
   readonly onChange: () => void
-  /** As in `DiskSpaceLedgerParts`. */
+  /** Called for each request that is rejected for lack of space. */
   readonly onRejected?: () => void
 }
 

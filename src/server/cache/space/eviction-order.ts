@@ -15,7 +15,7 @@ export interface EvictionScan {
   readonly candidates: EvictionCandidate[]
   /** True if more could be evicted once it is no longer in use. */
   readonly isBusy: boolean
-  /** Bytes that sets of pins protect. */
+  /** The bytes that pin sets protect. */
   readonly pinned: number
 }
 
@@ -39,7 +39,7 @@ const ITEMS_PER_TICK = 1_000
  */
 export async function findEvictionCandidates(
   items: readonly CachedItem[],
-  rules: EvictionScanRules,
+  lookups: EvictionScanRules,
 ): Promise<EvictionScan> {
   let candidates: EvictionCandidate[] = []
   let isBusy = false
@@ -47,15 +47,15 @@ export async function findEvictionCandidates(
   for (const [index, item] of items.entries()) {
     if (index % ITEMS_PER_TICK === ITEMS_PER_TICK - 1) await setImmediate()
     const { digest, size } = item
-    const owners = rules.ownersOf(item)
+    const owners = lookups.ownersOf(item)
     // Looks at each blob once. Items that were deleted meanwhile have no owners.
     if (owners[0]?.name !== item.name) continue
-    if (owners.some((owner) => rules.isPinned(owner))) {
+    if (owners.some((owner) => lookups.isPinned(owner))) {
       pinned += size
-    } else if (owners.some((owner) => rules.isBusy(owner))) {
+    } else if (owners.some((owner) => lookups.isBusy(owner))) {
       isBusy = true
     } else {
-      candidates.push({ digest, size, usedAt: Math.max(...owners.map((owner) => rules.lastUsed(owner))) })
+      candidates.push({ digest, size, usedAt: Math.max(...owners.map((owner) => lookups.lastUsed(owner))) })
       if (candidates.length >= 2 * MAX_CANDIDATES) candidates = oldest(candidates)
     }
   }

@@ -38,14 +38,14 @@ interface TrimOptions {
   readonly mayContinue: () => boolean
 }
 
-/** Where space can be freed, and in which order. Until the sources are set, nothing can be evicted. */
+/** The ways to free space, in the order in which they are tried. Until they are set, nothing can be evicted. */
 export class EvictionSources {
   archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
   others: NonArchiveEvictors | undefined
   spare: SpareSpaceBlobs | undefined
   #isTrimming = false
 
-  /** Evicts from the first source that has something to evict. */
+  /** Uses the first evictor that has something to evict. */
   readonly evict: EvictFunction = async (options) => {
     const { others, spare } = this
     const freed = spare && (await spare.evict())

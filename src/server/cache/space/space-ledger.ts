@@ -57,7 +57,7 @@ export class DiskSpaceLedger implements ReservationLedger {
   readonly limits: DiskSpaceLimits
   readonly #parts: DiskSpaceLedgerParts
   readonly #queue = new DiskSpaceRequestQueue()
-  readonly #sources = new EvictionSources()
+  readonly #evictors = new EvictionSources()
   /** The part of `#usage.used` that git repositories take. */
   #repositoryBytes = 0
   #usage: DiskSpaceUsage = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
@@ -101,14 +101,14 @@ export class DiskSpaceLedger implements ReservationLedger {
 
   /** Sets the eviction function, and the blobs that are evicted before all others. */
   setEvictor(evict: EvictFunction, spare?: SpareSpaceBlobs): void {
-    this.#sources.spare = spare
-    this.#sources.archives = evict
+    this.#evictors.spare = spare
+    this.#evictors.archives = evict
     this.reevaluate()
   }
 
   /** Sets further ways to make space. */
   setOtherEvictors(others: NonArchiveEvictors): void {
-    this.#sources.others = others
+    this.#evictors.others = others
   }
 
   /**
@@ -228,8 +228,8 @@ export class DiskSpaceLedger implements ReservationLedger {
   }
 
   change(reserved: number, unwritten: number): void {
-    const use = this.#usage
-    this.#usage = { ...use, reserved: use.reserved + reserved, unwritten: use.unwritten + unwritten }
+    const usage = this.#usage
+    this.#usage = { ...usage, reserved: usage.reserved + reserved, unwritten: usage.unwritten + unwritten }
     if (reserved > 0) this.reevaluate()
   }
 
@@ -242,7 +242,7 @@ export class DiskSpaceLedger implements ReservationLedger {
 
   async #refresh(): Promise<void> {
     if (this.limits.minFree === undefined) return
-    const free = (this.#sources.spare?.almostFree ?? 0) + (await this.#parts.diskFree())
+    const free = (this.#evictors.spare?.almostFree ?? 0) + (await this.#parts.diskFree())
     this.#usage = { ...this.#usage, free }
   }
 
@@ -286,7 +286,7 @@ export class DiskSpaceLedger implements ReservationLedger {
     if (head !== this.#queue.head) return
     if (this.#fits(head)) return this.#grant(head)
     const usedBefore = this.#usage.used
-    const { freed, mayFreeMore, pinned } = await this.#sources.evict({ urgent: true, bytes: head.bytes - head.freed })
+    const { freed, mayFreeMore, pinned } = await this.#evictors.evict({ urgent: true, bytes: head.bytes - head.freed })
     if (freed > 0) this.#progressAt = performance.now()
     // Small files free more than their size, because they take whole blocks.
     head.freed += Math.max(freed, usedBefore - this.#usage.used)
@@ -331,7 +331,7 @@ export class DiskSpaceLedger implements ReservationLedger {
   async #trim(): Promise<void> {
     const isKnown = this.#isMeasured || this.limits.maxSize === undefined
     if (!isKnown || !this.#isAboveHighMark()) return
-    await this.#sources.trim({
+    await this.#evictors.trim({
       excess: async (mark) => {
         await this.#refresh()
         return getBytesOverLimit(getWaterMarkLimits(this.limits, mark), this.#usage, 0)

@@ -28,9 +28,9 @@ const VERIFICATION_FILES_FRACTION = 0.01
 const MAX_VERIFICATION_FILES_BYTES = 16 * 1024 * 1024
 
 /** By how many bytes `more` would exceed a limit; zero or less if it fits. */
-export function getBytesOverLimit({ maxSize, minFree }: DiskSpaceLimits, use: DiskSpaceUsage, more: number): number {
-  const size = maxSize === undefined ? -Infinity : use.used + use.reserved + more - maxSize
-  const disk = minFree === undefined ? -Infinity : minFree - (use.free - use.unwritten - more)
+export function getBytesOverLimit({ maxSize, minFree }: DiskSpaceLimits, usage: DiskSpaceUsage, more: number): number {
+  const size = maxSize === undefined ? -Infinity : usage.used + usage.reserved + more - maxSize
+  const disk = minFree === undefined ? -Infinity : minFree - (usage.free - usage.unwritten - more)
   return Math.max(size, disk)
 }
 

@@ -18,7 +18,7 @@ import type { ModuleStore } from './module-store.ts'
 
 /** How long a failed fetch is reported to clients that were told to retry. Later requests start a new fetch. */
 const FAILURE_TTL_MS = 10_000
-/** An archive that is evicted before it can be opened is fetched again, up to this many times. */
+/** The maximum number of attempts to open an archive, which is fetched again if it was evicted in between. */
 const MAX_OPEN_ATTEMPTS = 3
 
 export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
@@ -69,7 +69,7 @@ export interface ModuleFetchStatus {
 export class ModuleArchiveCache {
   readonly #parts: ModuleArchiveCacheParts
   readonly #fetches: SingleFlight<ModuleRecord, FetchProgress>
-  readonly #checks: ModuleRefChecker
+  readonly #refChecker: ModuleRefChecker
   /** Failures that happened after the client had stopped waiting. */
   readonly #unreportedFailures = new LRUCache<string, { at: number; error: unknown }>({ max: 1_000 })
   /** Why the last fetch failed, for `getFetchStatus`. */
@@ -81,7 +81,7 @@ export class ModuleArchiveCache {
       createProgress: () => ({ delayed: Promise.withResolvers(), requestedAt: 0 }),
       clientWork: parts.clientWork,
     })
-    this.#checks = new ModuleRefChecker(parts)
+    this.#refChecker = new ModuleRefChecker(parts)
   }
 
   /**
@@ -175,7 +175,7 @@ export class ModuleArchiveCache {
     if (before === undefined) throw nothingToRefresh(name)
     const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
       const record = await this.#parts.fetches.refetch(id, before, { ...options, abandoned })
-      this.#checks.confirm(id)
+      this.#refChecker.confirm(id)
       this.#unreportedFailures.delete(name)
       return record
     })
@@ -186,7 +186,7 @@ export class ModuleArchiveCache {
   getFetchStatus(id: ModuleId): ModuleFetchStatus {
     const name = formatModuleName(id)
     return {
-      checkedAt: this.#checks.checkedAt(id),
+      checkedAt: this.#refChecker.checkedAt(id),
       failure: this.#failures.peek(name),
       movedTag: this.#parts.fetches.movedTag(id),
     }
@@ -194,7 +194,7 @@ export class ModuleArchiveCache {
 
   /** Waits until nothing is being fetched or checked. */
   async idle(): Promise<void> {
-    await Promise.all([this.#fetches.idle(), this.#checks.idle()])
+    await Promise.all([this.#fetches.idle(), this.#refChecker.idle()])
   }
 
   /** The current state, or its fetch if that takes longer than the caller can wait. */
@@ -208,7 +208,7 @@ export class ModuleArchiveCache {
     const { fleet, sources } = this.#parts
     if (cached !== undefined) {
       fleet.used(id)
-      return await this.#checks.current(id, cached, context)
+      return await this.#refChecker.current(id, cached, context)
     }
     if (!sources.canFetch(id.address.hostname)) throw notCachedError(name)
     const failure = this.#unreportedFailures.get(name)
@@ -262,7 +262,7 @@ export class ModuleArchiveCache {
     const name = formatModuleName(id)
     try {
       const record = await fetches.fetch(id, request)
-      this.#checks.confirm(id)
+      this.#refChecker.confirm(id)
       this.#failures.delete(name)
       return record
     } catch (error) {

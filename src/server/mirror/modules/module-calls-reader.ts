@@ -118,9 +118,9 @@ export class ModuleCallsReader {
     const { shutdown: signal } = this.#parts
     const entries: InitRequirements[] = []
     for (const path of published) {
-      const reading = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
-      await scanModuleRequirements({ tree, path }, reading)
-      entries.push(reading.requirements)
+      const scan = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
+      await scanModuleRequirements({ tree, path }, scan)
+      entries.push(scan.requirements)
     }
     return summarizeModuleDependencies(entries)
   }

@@ -4,7 +4,7 @@ import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { ModuleRevision } from '../../upstream/module-upstream.ts'
 import type { ModuleArchiveState } from './module-record.ts'
 
-/** Files that an origin offers for a version, before they are cached. */
+/** Identifies the files that an origin offers for a version, before they are cached. */
 export interface FetchedModuleContent {
   readonly tarDigest: string
   /** SHA-256 of the archive that clients would get. */

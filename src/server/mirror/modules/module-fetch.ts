@@ -99,9 +99,9 @@ export class ModuleFetcher {
     return async (first) => {
       const own = await moduleStore.findIncludingRemoved(id)
       const earlier = own && first && hasFrozenModuleChanged(own.state, first.state) ? own : (first ?? own)
-      const pinned = earlier ?? (await moduleStore.findCaseVariant(id))
+      const frozen = earlier ?? (await moduleStore.findCaseVariant(id))
       const checkContent = (offered: FetchedModuleContent): void =>
-        pinned && assertModuleUnchanged(id, pinned.state, offered)
+        frozen && assertModuleUnchanged(id, frozen.state, offered)
       await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
       return await this.#record(id, packed, {
         spelling,

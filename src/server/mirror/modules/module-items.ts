@@ -20,10 +20,10 @@ export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
   readonly derivedSchemas = { calls: moduleCallsRecordSchema, 'tofu-calls': moduleCallsRecordSchema }
-  readonly #cachedModules: ModuleStore
+  readonly #moduleStore: ModuleStore
 
-  constructor(cachedModules: ModuleStore) {
-    this.#cachedModules = cachedModules
+  constructor(moduleStore: ModuleStore) {
+    this.#moduleStore = moduleStore
   }
 
   ownerOf([, hostname = '', namespace = '', name = '', targetSystem = '', versionName = '']: RecordKey) {
@@ -33,10 +33,10 @@ export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
   }
 
   async *recorded(): AsyncIterable<RecordedVersionContents> {
-    for await (const address of this.#cachedModules.modules()) {
-      const versions = await this.#cachedModules.cachedVersions(address)
+    for await (const address of this.#moduleStore.modules()) {
+      const versions = await this.#moduleStore.cachedVersions(address)
       yield* mapInBatches(versions, async (version) => {
-        const record = await this.#cachedModules.read({ address, version })
+        const record = await this.#moduleStore.read({ address, version })
         const items = record === undefined ? [] : [toCachedModuleItem(formatModuleName({ address, version }), record)]
         return { items, verificationFiles: [] }
       })
@@ -46,19 +46,19 @@ export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
   async readItem(name: string): Promise<CachedItem | undefined> {
     const id = parseItemName(name)
     if (id?.kind !== 'module') return undefined
-    const record = await this.#cachedModules.read(id)
+    const record = await this.#moduleStore.read(id)
     return record && toCachedModuleItem(name, record)
   }
 
   lock(id: ItemVersion & ModuleId) {
-    return this.#cachedModules.lock(id)
+    return this.#moduleStore.lock(id)
   }
 
   async *files(prefix: string): AsyncIterable<VersionFileGroup> {
-    for await (const address of this.#cachedModules.modules()) {
+    for await (const address of this.#moduleStore.modules()) {
       const moduleName = formatModuleAddress(address)
       if (!moduleName.startsWith(prefix) && !prefix.startsWith(moduleName)) continue
-      for (const version of await this.#cachedModules.cachedVersions(address)) {
+      for (const version of await this.#moduleStore.cachedVersions(address)) {
         const name = formatModuleName({ address, version })
         if (name.startsWith(prefix)) yield { name, files: () => this.#listFiles(name, { address, version }) }
       }
@@ -66,7 +66,7 @@ export class ModuleItemRecords implements ItemRecordStore, RecordSchemas {
   }
 
   async #listFiles(name: string, { address, version }: ModuleId): Promise<CachedFile[]> {
-    const record = await this.#cachedModules.read({ address, version })
+    const record = await this.#moduleStore.read({ address, version })
     if (record === undefined) return []
     const id = { kind: 'module', address, version } as const
     const item = toCachedModuleItem(name, record)

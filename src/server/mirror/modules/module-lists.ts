@@ -31,14 +31,14 @@ export interface ModuleVersionListsParts extends VersionListCacheParts {
 
 /** Lists the versions of a module: the origin's list, merged with the cached versions. */
 export class ModuleVersionLists {
-  readonly #cachedModules: ModuleStore
+  readonly #moduleStore: ModuleStore
   readonly #sources: UpstreamAvailability
   readonly #fleet: ModuleVersionListsParts['fleet']
   readonly #lists: VersionListCache<ModuleAddress, ModuleVersionList>
 
   constructor(parts: ModuleVersionListsParts) {
     const { moduleStore, upstreamFor } = parts
-    this.#cachedModules = moduleStore
+    this.#moduleStore = moduleStore
     this.#sources = parts.sources
     this.#fleet = parts.fleet
     this.#lists = new VersionListCache(parts, {
@@ -68,7 +68,7 @@ export class ModuleVersionLists {
    * @throws the same errors as `list`
    */
   async describe(address: ModuleAddress, context: RequestContext): Promise<CacheResult<ModuleVersionsAndSource>> {
-    const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#cachedModules.cachedVersions(address)
+    const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#moduleStore.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries, failure } = await this.#fleet.all(address, { context, hasOwn: cached.length > 0 })
       return { versions: await this.#restoreOrder(address, cached, entries), failure }
@@ -103,7 +103,7 @@ export class ModuleVersionLists {
 
   /** See `ModuleStore.listCaseVariants`. */
   listCaseVariants(address: ModuleAddress): Promise<ModuleAddress[]> {
-    return this.#cachedModules.listCaseVariants(address)
+    return this.#moduleStore.listCaseVariants(address)
   }
 
   /** See `ModuleRecord.tieOrder`. Does not query the origin. */
@@ -143,7 +143,7 @@ export class ModuleVersionLists {
     const tied = sorted.filter((version, at) => isTied(version, sorted[at - 1]) || isTied(version, sorted[at + 1]))
     if (tied.length === 0) return sorted
     const records: (CachedVersion | undefined)[] = [...shared]
-    for (const version of tied) records.push(await this.#cachedModules.find({ address, version }))
+    for (const version of tied) records.push(await this.#moduleStore.find({ address, version }))
     const recorded = records.map((record) => record?.tieOrder ?? []).sort((a, b) => b.length - a.length)
     const order = [...(await this.#lastListed(address)), ...recorded.flat(), ...cached]
     return sortKeepingTies(order.filter((version) => cached.has(version)))

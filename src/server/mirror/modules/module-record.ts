@@ -7,8 +7,7 @@ const revisionSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('archive'), digest: z.string() }),
 ])
 
-/** One state of a module version's files. */
-const moduleStateSchema = z.object({
+const contentSnapshotSchema = z.object({
   /** The blob that clients get: a `.tar.gz`. */
   digest: storedSha256Schema,
   size: z.number().int().nonnegative(),
@@ -25,8 +24,8 @@ const moduleStateSchema = z.object({
   /** For an imported state: when the first mirror got it from the origin. */
   fetchedAt: z.string().optional(),
 })
-/** One state of a module version's files, and where it came from. */
-export type ModuleArchiveState = z.infer<typeof moduleStateSchema>
+/** A module version's files at one point in time, and where they came from. Records store it as `state`. */
+export type ModuleArchiveState = z.infer<typeof contentSnapshotSchema>
 
 /** A cached module version, written after its blob. Its state never changes unless it follows a branch. */
 export const ModuleRecord = z.object({
@@ -40,13 +39,13 @@ export const ModuleRecord = z.object({
    * the first of them, so lists need this order when the origin is unavailable. Missing if there was no tie.
    */
   tieOrder: z.array(moduleVersionSchema).optional(),
-  state: moduleStateSchema,
+  state: contentSnapshotSchema,
   /** Earlier states of a branch, the newest first: clients may still request them. */
-  earlier: z.array(moduleStateSchema),
+  earlier: z.array(contentSnapshotSchema),
 })
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
-/** Every state that clients may still request, the newest first. */
+/** Every snapshot that clients may still request, the newest first. */
 export function listModuleArchiveStates(record: ModuleRecord | undefined): readonly ModuleArchiveState[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }

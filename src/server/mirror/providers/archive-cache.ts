@@ -19,7 +19,7 @@ import type { ArchiveRecord } from './release-record.ts'
 /** How often the progress of a download is reported. */
 const PROGRESS_MS = 250
 
-/** An archive that is evicted before it can be opened is fetched again, up to this many times. */
+/** The maximum number of attempts to open an archive, which is fetched again if it was evicted in between. */
 const MAX_OPEN_ATTEMPTS = 3
 
 /** What is known of an archive without opening it. */

@@ -82,7 +82,7 @@ export async function fetchArchive(
 /**
  * Puts one archive into the cache, wherever its bytes come from: they must be the published ones. The blob is stored
  * first, and the record last. Returns undefined if the release was replaced or forgotten meanwhile.
- * @throws any error from `open`; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`
+ * @throws MirrorError `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`; any error from `open`
  */
 export async function storeArchive(
   id: PackageId,
@@ -109,8 +109,8 @@ async function resolvePackage(
   parts: ArchiveFetchParts,
 ): Promise<ReleasePackage> {
   const isAnnounced = (await parts.providerStore.find(id)).release !== undefined
-  const waitLimits = { rateLimitMs: isAnnounced ? MAX_RATE_LIMIT_WAIT_MS : 0, slowMs: 0, signal: fetch.signal }
-  return (await retryWhileOriginBusy(() => parts.releases.getPackage(id, createMetadataContext(fetch)), waitLimits))
+  const retryLimits = { rateLimitMs: isAnnounced ? MAX_RATE_LIMIT_WAIT_MS : 0, slowMs: 0, signal: fetch.signal }
+  return (await retryWhileOriginBusy(() => parts.releases.getPackage(id, createMetadataContext(fetch)), retryLimits))
     .value.published
 }
 

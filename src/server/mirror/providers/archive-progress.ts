@@ -45,10 +45,10 @@ export class ArchiveDownloadProgress {
   #readyAtLastWake = 0
   #timer: NodeJS.Timeout | undefined
 
-  /** From now on these bytes may be read. Readers of an earlier attempt fail. */
-  begin(bytes: DownloadAttemptInfo): void {
+  /** Starts an attempt whose bytes may be read. Readers of an earlier attempt fail. */
+  begin(info: DownloadAttemptInfo): void {
     this.#attempt?.abandon('the origin restarted the download')
-    this.#attempt = new Attempt(bytes, this.#changes)
+    this.#attempt = new Attempt(info, this.#changes)
     this.#wake()
   }
 
@@ -164,28 +164,28 @@ class Attempt {
   /** How many bytes from the start may be served. */
   ready = 0
   isComplete = false
-  readonly #bytes: DownloadAttemptInfo
+  readonly #info: DownloadAttemptInfo
   #failure: { readonly error: unknown } | undefined
   /** The download itself, until it ends, and all readers. */
   #users = 1
 
-  constructor(bytes: DownloadAttemptInfo, changes: ChangeNotifier) {
-    this.#bytes = bytes
-    this.size = bytes.size
+  constructor(info: DownloadAttemptInfo, changes: ChangeNotifier) {
+    this.#info = info
+    this.size = info.size
     this.changes = changes
-    this.reader = bytes.incoming.follow()
+    this.reader = info.incoming.follow()
   }
 
   grow(): number {
-    const { incoming, size = Number.POSITIVE_INFINITY } = this.#bytes
+    const { incoming, size = Number.POSITIVE_INFINITY } = this.#info
     this.ready = Math.max(0, Math.min(incoming.size, size) - WITHHELD_BYTES)
     return this.ready
   }
 
   /** Releases the end of the archive, if these are the bytes that were verified. */
   complete(digest: string): void {
-    const { incoming, size = incoming.size } = this.#bytes
-    if (digest !== this.#bytes.digest) this.abandon('the origin replaced the release during the download')
+    const { incoming, size = incoming.size } = this.#info
+    if (digest !== this.#info.digest) this.abandon('the origin replaced the release during the download')
     else if (size !== incoming.size) this.abandon('the archive does not have the announced length')
     else {
       this.ready = size
@@ -214,8 +214,8 @@ class Attempt {
   }
 
   #invalid(reason: string): MirrorError {
-    const upstreamUrl = redactUrl(this.#bytes.archiveUrl)
-    const message = `${this.#bytes.name}: the bytes served so far are invalid, because ${reason} (${upstreamUrl}); try again`
+    const upstreamUrl = redactUrl(this.#info.archiveUrl)
+    const message = `${this.#info.name}: the bytes served so far are invalid, because ${reason} (${upstreamUrl}); try again`
     return new MirrorError('UPSTREAM_INVALID', message, { host: new URL(upstreamUrl).host, upstreamUrl, reason })
   }
 }

@@ -39,7 +39,10 @@ export interface DownloadMetadataReaderParts {
   readonly log: Log
 }
 
-/** Provides the origin's download metadata, SHA256SUMS and signatures, for clients that verify a release. */
+/**
+ * Provides the origin's download metadata, SHA256SUMS and signatures unmodified, for clients that verify a release
+ * themselves.
+ */
 export class DownloadMetadataReader {
   readonly #parts: DownloadMetadataReaderParts
   /** Releases that the origin was already queried for because a part was missing in their record. */
@@ -120,8 +123,8 @@ export class DownloadMetadataReader {
   async #sign({ address }: ReleaseId, { platforms }: ReleaseRecord): Promise<SignedChecksums | undefined> {
     const { signer } = this.#parts
     const files = Object.values(platforms)
-    const isLocked = files.some(({ authentication }) => 'lockFile' in authentication)
-    if (!isLocked && !signer?.isNetworkMirror(address.hostname)) return undefined
+    const isFromLockFile = files.some(({ authentication }) => 'lockFile' in authentication)
+    if (!isFromLockFile && !signer?.isNetworkMirror(address.hostname)) return undefined
     return await signer?.sign(new Map(files.map(({ filename, digest }) => [filename, digest])))
   }
 

@@ -21,7 +21,7 @@ import {
   type VersionFreezeRecord,
 } from './release-record.ts'
 
-interface LockedVersionParts {
+interface ProviderVersionWriteLockParts {
   readonly lock: DisposableStack
   readonly store: RecordStore
   readonly records: ProviderRecordReader
@@ -36,10 +36,10 @@ interface LockedVersionParts {
  */
 export class LockedProviderVersion implements LockedVersionItems {
   readonly id: ReleaseId
-  readonly #parts: LockedVersionParts
+  readonly #parts: ProviderVersionWriteLockParts
   #cached: ProviderVersionRecords
 
-  constructor(id: ReleaseId, cached: ProviderVersionRecords, parts: LockedVersionParts) {
+  constructor(id: ReleaseId, cached: ProviderVersionRecords, parts: ProviderVersionWriteLockParts) {
     this.id = id
     this.#cached = cached
     this.#parts = parts
@@ -121,7 +121,10 @@ export class LockedProviderVersion implements LockedVersionItems {
     )
   }
 
-  async #write(next: ProviderVersionRecords, write: (parts: LockedVersionParts) => Promise<void>): Promise<void> {
+  async #write(
+    next: ProviderVersionRecords,
+    write: (parts: ProviderVersionWriteLockParts) => Promise<void>,
+  ): Promise<void> {
     if (this.#parts.lock.disposed) throw new Error(`${formatReleaseName(this.id)} is no longer locked`)
     try {
       await write(this.#parts)

@@ -41,10 +41,10 @@ export class ProviderItemRecords implements ItemRecordStore, RecordSchemas {
     'providers/*/*/*/versions/*/archives/*': ArchiveRecord,
   }
   readonly derivedSchemas = { hashes: PackageHashRecord }
-  readonly #cachedProviders: ProviderStore
+  readonly #providerStore: ProviderStore
 
-  constructor(cachedProviders: ProviderStore) {
-    this.#cachedProviders = cachedProviders
+  constructor(providerStore: ProviderStore) {
+    this.#providerStore = providerStore
   }
 
   ownerOf([, hostname = '', namespace = '', type = '', , versionName = '', , platform = '']: RecordKey) {
@@ -54,28 +54,28 @@ export class ProviderItemRecords implements ItemRecordStore, RecordSchemas {
   }
 
   async *recorded(): AsyncIterable<RecordedVersionContents> {
-    for await (const address of this.#cachedProviders.records.providers()) {
-      const versions = await this.#cachedProviders.records.versions(address)
+    for await (const address of this.#providerStore.records.providers()) {
+      const versions = await this.#providerStore.records.versions(address)
       yield* mapInBatches(versions, (version) => this.#readContents({ address, version }))
     }
   }
 
   async readItem(name: string): Promise<CachedItem | undefined> {
     const id = toPackageId(parseItemName(name))
-    const record = id && (await this.#cachedProviders.records.readArchive(id))
+    const record = id && (await this.#providerStore.records.readArchive(id))
     return record && toCachedPackageItem(name, record)
   }
 
   lock(id: ItemVersion & ReleaseId) {
-    return this.#cachedProviders.lock(id)
+    return this.#providerStore.lock(id)
   }
 
   async *files(prefix: string): AsyncIterable<VersionFileGroup> {
     // A provider's or release's name can be shorter than a prefix that its packages match.
     const mayMatch = (name: string): boolean => name.startsWith(prefix) || prefix.startsWith(name)
-    for await (const address of this.#cachedProviders.records.providers()) {
+    for await (const address of this.#providerStore.records.providers()) {
       if (!mayMatch(formatProviderAddress(address))) continue
-      for (const version of await this.#cachedProviders.records.versions(address)) {
+      for (const version of await this.#providerStore.records.versions(address)) {
         const name = formatReleaseName({ address, version })
         const files = async (): Promise<CachedFile[]> => {
           const found = await this.#listFiles({ address, version })
@@ -87,7 +87,7 @@ export class ProviderItemRecords implements ItemRecordStore, RecordSchemas {
   }
 
   async #readContents(id: ReleaseId): Promise<RecordedVersionContents> {
-    const { archives, release } = await this.#cachedProviders.read(id)
+    const { archives, release } = await this.#providerStore.read(id)
     const items: CachedItem[] = []
     const verificationFiles = new Set(release === undefined ? [] : getVerificationFileDigests(release))
     for (const [platformName, archive] of archives) {
@@ -99,7 +99,7 @@ export class ProviderItemRecords implements ItemRecordStore, RecordSchemas {
   }
 
   async #listFiles({ address, version }: ReleaseId): Promise<CachedFile[]> {
-    const { release, archives } = await this.#cachedProviders.read({ address, version })
+    const { release, archives } = await this.#providerStore.read({ address, version })
     const files: CachedFile[] = []
     for (const [name, archive] of archives) {
       const platform = tryParsePlatform(name)

@@ -9,7 +9,9 @@ import type { AuthenticatedRelease } from '../../../terraform/verify/authenticat
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
 import type { ProviderReleaseQuery, ProviderUpstream } from '../../upstream/provider-upstream.ts'
 
-/** If the origin publishes a release while it is being fetched, all of it is fetched again, up to this many times. */
+/**
+ * If the origin publishes a release while it is being fetched, all of it is fetched again. This limits the attempts.
+ */
 const MAX_ATTEMPTS = 3
 const PAUSE_MS = 200
 

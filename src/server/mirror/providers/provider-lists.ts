@@ -30,14 +30,14 @@ export interface ProviderVersionListsParts extends VersionListCacheParts {
 
 /** Lists the versions of a provider: the origin's list, merged with the cached versions. */
 export class ProviderVersionLists {
-  readonly #cachedProviders: ProviderStore
+  readonly #providerStore: ProviderStore
   readonly #sources: UpstreamAvailability
   readonly #fleet: ProviderVersionListsParts['fleet']
   readonly #lists: VersionListCache<ProviderAddress, ProviderVersionList>
 
   constructor(parts: ProviderVersionListsParts) {
     const { providerStore, upstreamFor } = parts
-    this.#cachedProviders = providerStore
+    this.#providerStore = providerStore
     this.#sources = parts.sources
     this.#fleet = parts.fleet
     this.#lists = new VersionListCache(parts, {
@@ -111,7 +111,7 @@ export class ProviderVersionLists {
   async #join(address: ProviderAddress, context: RequestContext): Promise<CacheResult<JoinedVersions>> {
     const cached = this.#sources.parentOf?.(address.hostname)
       ? []
-      : await this.#cachedProviders.installableVersions(address)
+      : await this.#providerStore.installableVersions(address)
     const join = (shared: readonly ProviderVersionEntry[], origin?: ProviderVersionList): JoinedVersions => {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
@@ -139,7 +139,7 @@ export class ProviderVersionLists {
   }
 
   async #describeRecorded(id: ReleaseId): Promise<ProviderVersionEntry | undefined> {
-    const { release, archives } = await this.#cachedProviders.find(id)
+    const { release, archives } = await this.#providerStore.find(id)
     if (release === undefined) return undefined
     const isSealed = this.#sources.isSealed(id.address.hostname)
     const names = Object.keys(release.platforms).filter((name) => !isSealed || archives.has(name))

@@ -54,14 +54,14 @@ export interface PackageWithRelease {
 export class ReleaseCache {
   readonly #parts: ReleaseCacheParts
   readonly #recorder: ReleaseRecorder
-  readonly #checks: ReleaseRevalidator
+  readonly #revalidator: ReleaseRevalidator
   /** When the origin last failed to replace the derived metadata of each release. */
   readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
 
   constructor(parts: ReleaseCacheParts) {
     this.#parts = parts
     this.#recorder = new ReleaseRecorder(parts)
-    this.#checks = new ReleaseRevalidator(parts, this.#recorder)
+    this.#revalidator = new ReleaseRevalidator(parts, this.#recorder)
   }
 
   /**
@@ -76,7 +76,7 @@ export class ReleaseCache {
   async #get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
     const { providerStore, sources, now } = this.#parts
     const cached = await providerStore.find(id)
-    const check = this.#checks.find(id)
+    const check = this.#revalidator.find(id)
     const known = cached.release === undefined ? check?.known : toReleaseState(cached.release, check?.known)
     if (sources.isSealed(id.address.hostname)) {
       if (known === undefined) throw notCachedError(formatReleaseName(id))
@@ -97,8 +97,8 @@ export class ReleaseCache {
     { known, isFrozen }: { known: ReleaseState | undefined; isFrozen: boolean },
   ): Promise<CacheResult<ReleaseState>> {
     const { graceMs } = this.#parts.freshness()
-    const check = this.#checks.find(id)
-    const flight = this.#checks.startCheck(id, { context, documents: 'needed' })
+    const check = this.#revalidator.find(id)
+    const flight = this.#revalidator.startCheck(id, { context, platformMetadata: 'needed' })
     if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, context)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
@@ -141,13 +141,14 @@ export class ReleaseCache {
   ): Promise<ReleaseState> {
     const { sources, providerStore, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
-    if (value.inferred.has(name)) return await this.#checks.fetchPackageMetadata(id, context)
+    if (value.inferred.has(name)) return await this.#revalidator.fetchPackageMetadata(id, context)
     if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
     const { release, archives } = await providerStore.find(id)
-    if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
+    if (release === undefined || archives.has(name) || this.#revalidator.find(id)?.changed?.adopted === false)
+      return value
     const key = formatReleaseName(id)
     if (isFresh(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
-    const known = (await this.#checks.confirm(id, context)) ?? value
+    const known = (await this.#revalidator.confirm(id, context)) ?? value
     if (known.release.platforms[name]?.derived) this.#unconfirmedAt.set(key, now())
     return known
   }
@@ -157,7 +158,7 @@ export class ReleaseCache {
    * @throws the same errors as `get`
    */
   refresh(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
-    return this.#waitForResponse(id, this.#checks.startCheck(id, { context, documents: 'all' }), context)
+    return this.#waitForResponse(id, this.#revalidator.startCheck(id, { context, platformMetadata: 'all' }), context)
   }
 
   /**
@@ -170,7 +171,7 @@ export class ReleaseCache {
     id: ReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
   ): Promise<AcceptedRelease> {
-    return await this.#checks.refetch(id, { hops, replace })
+    return await this.#revalidator.refetch(id, { hops, replace })
   }
 
   /**
@@ -204,7 +205,7 @@ export class ReleaseCache {
    */
   async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
     await this.#recorder.adopt(version, next)
-    if (next.replaces) this.#checks.forget(version.id)
+    if (next.replaces) this.#revalidator.forget(version.id)
   }
 
   /** True if the bucket of a fleet had the archive of a platform (`OS_ARCH`) at the last `get`. */
@@ -220,7 +221,7 @@ export class ReleaseCache {
   async readVerificationFile(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
     const { providerStore, blobs } = this.#parts
     const { release } = await providerStore.find(id)
-    const unsaved = this.#checks.find(id)?.unsaved?.verificationFiles.get(digest)
+    const unsaved = this.#revalidator.find(id)?.unsaved?.verificationFiles.get(digest)
     if (unsaved !== undefined) return unsaved
     if (release === undefined || !referencesVerificationFile(release, digest)) return 'unknown'
     return (await blobs.read(digest)) ?? 'lost'
@@ -228,12 +229,12 @@ export class ReleaseCache {
 
   /** Does not query the origin. */
   getLastCheck(id: ReleaseId): LastReleaseCheck {
-    return this.#checks.getLastCheck(id)
+    return this.#revalidator.getLastCheck(id)
   }
 
   /** Waits until no origin is being queried. */
   idle(): Promise<void> {
-    return this.#checks.idle()
+    return this.#revalidator.idle()
   }
 
   async #record(

@@ -115,8 +115,8 @@ export function referencesVerificationFile(release: ReleaseRecord, digest: Sha25
 /** Every blob that a release refers to, or referred to before. */
 export function getVerificationFileDigests(release: ReleaseRecord): Set<Sha256> {
   const { platforms, outdatedChecksums = [] } = release
-  const documents = Object.values(platforms).flatMap(({ signingKeys, packages }) => [signingKeys, packages])
-  const named = documents.filter((digest) => digest !== undefined)
+  const metadataBlobs = Object.values(platforms).flatMap(({ signingKeys, packages }) => [signingKeys, packages])
+  const named = metadataBlobs.filter((digest) => digest !== undefined)
   return new Set([...named, ...getAllChecksumFileDigests(release), ...outdatedChecksums])
 }
 

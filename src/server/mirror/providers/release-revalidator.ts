@@ -118,12 +118,12 @@ export class ReleaseRevalidator {
   /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
   startCheck(
     id: ReleaseId,
-    { context, documents }: { context: RequestContext; documents: 'needed' | 'all' },
+    { context, platformMetadata }: { context: RequestContext; platformMetadata: 'needed' | 'all' },
   ): InFlightWork<ReleaseCheckResult> {
     const name = formatReleaseName(id)
     return this.#flights.run(
-      documents === 'all' ? `${name} (all)` : name,
-      (_, abandoned) => this.#check(id, { hops: context.hops, platformMetadata: documents, abandoned }),
+      platformMetadata === 'all' ? `${name} (all)` : name,
+      (_, abandoned) => this.#check(id, { hops: context.hops, platformMetadata, abandoned }),
       context.cancelSignal,
     )
   }
@@ -151,7 +151,7 @@ export class ReleaseRevalidator {
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
-      const again = this.startCheck(id, { context, documents: 'all' })
+      const again = this.startCheck(id, { context, platformMetadata: 'all' })
       return (await awaitOriginOrTimeout(again.done, deadline.signal, toOriginFetchTarget(id))).known
     }
     return (await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id))).known
@@ -173,7 +173,7 @@ export class ReleaseRevalidator {
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
     return (
       await awaitOriginOrTimeout(
-        this.startCheck(id, { context, documents: 'all' }).done,
+        this.startCheck(id, { context, platformMetadata: 'all' }).done,
         context.deadline.signal,
         toOriginFetchTarget(id),
       )

@@ -42,7 +42,7 @@ export interface VersionMetadataSource {
   fetchDetails(spelling: string, request: UpstreamRequest): Promise<JsonObject> | undefined
   /** Only for signed kinds: the recorded releases among these versions. */
   findReleases?(versions: readonly Version[]): Promise<Map<Version, ReleaseRecord | undefined>>
-  /** Only for signed kinds: as `ReleaseCache.get`. */
+  /** Only for signed kinds. See `ReleaseCache.get`. */
   getRelease?(version: Version, context: RequestContext): Promise<ReleaseRecord>
 }
 
