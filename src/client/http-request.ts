@@ -59,7 +59,7 @@ interface BufferedResponse {
 
 /**
  * Fetches a small response, whatever its status, by default from a server with a publicly trusted certificate.
- * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
+ * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; `CONFIGURATION` if the proxy cannot be used
  */
 export async function fetchBuffered(url: URL, request: ClientHttpRequest, ca?: string[]): Promise<BufferedResponse> {
   const agent = createHttpAgent(url, url.protocol === 'http:' ? {} : { ca: ca ?? listDefaultRootCas() })
@@ -93,7 +93,7 @@ export async function fetchFollowingRedirects(
 
 /**
  * Fetches one JSON object.
- * @throws MirrorError `UPSTREAM_STATUS` for any other response; `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
+ * @throws MirrorError `UPSTREAM_STATUS` for any other response; the same errors as `fetchBuffered`
  */
 export async function fetchJson(url: URL, request: ClientHttpRequest): Promise<JsonObject> {
   const response = await fetchBuffered(url, request)

@@ -193,7 +193,7 @@ export function assertSecureTokenTransport(url: URL): void {
 
 /**
  * Makes the first request to a team's mirror. `source` says where the token came from, if there is one.
- * @throws what `request` throws; a failure of the mirror also says what to do about it
+ * @throws any error of `request`. A failure of the mirror also says what to do about it
  */
 export async function sendFirstMirrorRequest<T>(
   endpoint: MirrorEndpoint,

@@ -7,30 +7,30 @@ import { falseAsOffSchema, nullAsEmptySchema } from './value-schemas.ts'
 /* The hosts, addresses and URLs of the configuration, as zod schemas. */
 
 /** A host, which is normalized. */
-export function hostSchema(read: (text: string) => HostParseResult) {
+export function hostSchema(parse: (text: string) => HostParseResult) {
   return z
     .string()
     .transform((text, context) => {
-      const key = read(text)
-      if ('host' in key) return key.host
-      context.addIssue({ code: 'custom', message: key.problem })
+      const parsed = parse(text)
+      if ('host' in parsed) return parsed.host
+      context.addIssue({ code: 'custom', message: parsed.problem })
       return z.NEVER
     })
     .meta({ kind: 'host' })
 }
 
 /** A map whose keys are hosts. Two forms of the same host are an error. */
-export function hostMapSchema<Value extends z.ZodType>(read: (text: string) => HostParseResult, value: Value) {
-  const schema = z.record(hostSchema(read), nullAsEmptySchema(value))
+export function hostMapSchema<Value extends z.ZodType>(parse: (text: string) => HostParseResult, value: Value) {
+  const schema = z.record(hostSchema(parse), nullAsEmptySchema(value))
   return z.preprocess((input, context) => {
     const seen = new Map<string, string>()
     for (const key of Object.keys(Object(input ?? {}))) {
-      const known = read(key)
-      if (!('host' in known)) continue
-      const other = seen.get(known.host)
+      const parsed = parse(key)
+      if (!('host' in parsed)) continue
+      const other = seen.get(parsed.host)
       const message = `the same host as ${other}; name it once`
       if (other !== undefined) context.addIssue({ code: 'custom', path: [key], message })
-      seen.set(known.host, key)
+      seen.set(parsed.host, key)
     }
     return input ?? {}
   }, schema)

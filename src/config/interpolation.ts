@@ -31,22 +31,22 @@ export interface InterpolationSource {
  */
 export async function interpolatePlaceholders(
   value: unknown,
-  source: InterpolationSource,
+  context: InterpolationSource,
   path: SettingPath = [],
 ): Promise<unknown> {
-  if (typeof value === 'string') return interpolateText(value, source, path)
+  if (typeof value === 'string') return interpolateText(value, context, path)
   if (Array.isArray(value)) {
-    return Promise.all(value.map((item: unknown, index) => interpolatePlaceholders(item, source, [...path, index])))
+    return Promise.all(value.map((item: unknown, index) => interpolatePlaceholders(item, context, [...path, index])))
   }
   if (typeof value !== 'object' || value === null) return value
   const entries = Object.entries(value).map(
     async ([key, item]: [string, unknown]) =>
-      [key, await interpolatePlaceholders(item, source, [...path, key])] as const,
+      [key, await interpolatePlaceholders(item, context, [...path, key])] as const,
   )
   return Object.fromEntries(await Promise.all(entries))
 }
 
-async function interpolateText(text: string, source: InterpolationSource, path: SettingPath): Promise<string> {
+async function interpolateText(text: string, context: InterpolationSource, path: SettingPath): Promise<string> {
   let result = ''
   let end = 0
   for (const match of text.matchAll(PLACEHOLDER)) {
@@ -54,35 +54,35 @@ async function interpolateText(text: string, source: InterpolationSource, path: 
     end = match.index + match[0].length
     const [whole, name = '', close] = match
     if (whole.startsWith('$$')) result += whole.slice(1)
-    else if (close === '') source.report(path, 'a placeholder is not closed; write $${ for the characters ${')
-    else result += await resolvePlaceholder(name, source, path)
+    else if (close === '') context.report(path, 'a placeholder is not closed; write $${ for the characters ${')
+    else result += await resolvePlaceholder(name, context, path)
   }
   return result + text.slice(end)
 }
 
-async function resolvePlaceholder(name: string, source: InterpolationSource, path: SettingPath): Promise<string> {
+async function resolvePlaceholder(name: string, context: InterpolationSource, path: SettingPath): Promise<string> {
   const [, kind, argument = ''] = /^(env|file):(.+)$/s.exec(name) ?? []
   if (kind === 'env') {
-    const value = source.env[argument]
-    if (value === undefined) source.report(path, `environment variable ${argument} is not set`)
-    if (value === '') source.report(path, `environment variable ${argument} is empty`)
+    const value = context.env[argument]
+    if (value === undefined) context.report(path, `environment variable ${argument} is not set`)
+    if (value === '') context.report(path, `environment variable ${argument} is empty`)
     return value ?? ''
   }
-  if (kind === 'file') return readPlaceholderFile(argument, source, path)
-  source.report(path, `unknown placeholder; expected \${env:NAME} or \${file:PATH}, or $\${ for the characters \${`)
+  if (kind === 'file') return readPlaceholderFile(argument, context, path)
+  context.report(path, `unknown placeholder; expected \${env:NAME} or \${file:PATH}, or $\${ for the characters \${`)
   return ''
 }
 
-async function readPlaceholderFile(name: string, source: InterpolationSource, path: SettingPath): Promise<string> {
-  const file = resolve(source.directory, name)
+async function readPlaceholderFile(name: string, context: InterpolationSource, path: SettingPath): Promise<string> {
+  const file = resolve(context.directory, name)
   try {
     const bytes = await readFile(file)
     const decoded = tryDecodeTextFile(bytes)
-    if (bytes.length > MAX_FILE_BYTES) source.report(path, `file ${file} is too large for a value`)
-    else if ('problem' in decoded) source.report(path, `file ${file} ${decoded.problem}`)
+    if (bytes.length > MAX_FILE_BYTES) context.report(path, `file ${file} is too large for a value`)
+    else if ('problem' in decoded) context.report(path, `file ${file} ${decoded.problem}`)
     else return decoded.text.replace(/\r?\n$/, '')
   } catch (error) {
-    source.report(path, `file ${file} cannot be read (${describeErrno(error)})`)
+    context.report(path, `file ${file} cannot be read (${describeErrno(error)})`)
   }
   return ''
 }

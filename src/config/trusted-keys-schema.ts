@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { z } from 'zod'
 import { nonNullSchema } from './value-schemas.ts'
 
-/** Whether an entry of `trustedExportKeysSchema` is the key itself, and not the path of a file. */
+/** Whether an entry of `trustedExportKeys` is the key itself, and not the path of a file. */
 export function isInlinePgpKey(entry: string): boolean {
   return entry.includes('-----BEGIN PGP')
 }

@@ -47,11 +47,11 @@ export class SingleFlight<T, Progress = undefined> {
   run(
     key: string,
     work: (progress: Progress, signal: AbortSignal) => Promise<T>,
-    leaving?: AbortSignal,
+    cancelSignal?: AbortSignal,
   ): InFlightWork<T, Progress> {
     const running = this.#running.get(key)
     const flight = running ?? this.#begin(key, work)
-    flight.join(leaving)
+    flight.join(cancelSignal)
     return { done: flight.done, joined: running !== undefined, ageMs: flight.ageMs, progress: () => flight.progress }
   }
 
@@ -64,7 +64,7 @@ export class SingleFlight<T, Progress = undefined> {
     const progress = this.#options.createProgress?.() as Progress
     const abandoned = new AbortController()
     const done = Promise.resolve(progress)
-      .then((shown) => work(shown, abandoned.signal))
+      .then((state) => work(state, abandoned.signal))
       .finally(() => {
         end()
         running.end()
@@ -109,18 +109,18 @@ class RunningWork<T, Progress> {
     return performance.now() - this.#startedAt
   }
 
-  join(leaving: AbortSignal | undefined): void {
-    if (leaving === undefined) this.#keepRunning()
-    else if (leaving.aborted) this.#leave(leaving)
-    else if (!this.#cancelListeners.has(leaving)) {
-      const leave = (): void => this.#leave(leaving)
-      this.#cancelListeners.set(leaving, leave)
-      leaving.addEventListener('abort', leave, { once: true })
+  join(cancelSignal: AbortSignal | undefined): void {
+    if (cancelSignal === undefined) this.#keepRunning()
+    else if (cancelSignal.aborted) this.#removeCaller(cancelSignal)
+    else if (!this.#cancelListeners.has(cancelSignal)) {
+      const onCancel = (): void => this.#removeCaller(cancelSignal)
+      this.#cancelListeners.set(cancelSignal, onCancel)
+      cancelSignal.addEventListener('abort', onCancel, { once: true })
     }
   }
 
   end(): void {
-    for (const [signal, leave] of this.#cancelListeners) signal.removeEventListener('abort', leave)
+    for (const [signal, onCancel] of this.#cancelListeners) signal.removeEventListener('abort', onCancel)
     this.#cancelListeners.clear()
     if (this.#mustFinish) this.#clientWork?.count(-1)
   }
@@ -131,7 +131,7 @@ class RunningWork<T, Progress> {
     this.#clientWork?.count(1)
   }
 
-  #leave(signal: AbortSignal): void {
+  #removeCaller(signal: AbortSignal): void {
     this.#cancelListeners.delete(signal)
     if (!this.#mustFinish && this.#cancelListeners.size === 0) this.#abandoned.abort(signal.reason)
   }

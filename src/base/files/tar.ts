@@ -15,7 +15,7 @@ export interface TarInputFile {
 
 /**
  * Adds a file to a tar without time or owner, so that equal files give equal bytes. Add one file at a time.
- * @throws what `content` throws
+ * @throws any error of `content`
  */
 export async function addTarFile(tar: Pack, { content, ...file }: TarInputFile): Promise<void> {
   const packed = Promise.withResolvers<void>()

@@ -26,14 +26,14 @@ export interface CertificateKeyPair {
 
 /**
  * Issues a server certificate for DNS names, `*.domain` and IP addresses. It expires no later than its CA. With
- * `namesEdition`, it also has the serial number of the CA certificate. OpenSSL otherwise tries only the first trusted
- * certificate with that subject and key, which may be an earlier edition.
+ * `includesCaSerial`, it also has the serial number of the CA certificate. OpenSSL otherwise tries only the first
+ * trusted certificate with that subject and key, which may be an earlier edition.
  */
 export async function issueServerCertificate(
   ca: CertificateAuthority,
   names: readonly string[],
   now: Date,
-  { namesEdition = false } = {},
+  { includesCaSerial = false } = {},
 ): Promise<CertificateKeyPair> {
   const library = await loadX509Library()
   const keys = await generateEcdsaKeyPair()
@@ -55,7 +55,7 @@ export async function issueServerCertificate(
       new library.SubjectAlternativeNameExtension(
         names.map((value) => ({ type: isIP(value) === 0 ? ('dns' as const) : ('ip' as const), value })),
       ),
-      namesEdition ? await identifyEdition(keyIdentifier, ca) : keyIdentifier,
+      includesCaSerial ? await identifyEdition(keyIdentifier, ca) : keyIdentifier,
       await library.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   })

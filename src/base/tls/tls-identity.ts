@@ -65,7 +65,7 @@ export function getTrustDirectory({ dataDir }: { readonly dataDir: string }): st
 }
 
 /**
- * Opens the server's TLS identity; undefined for `off`. The caller disposes.
+ * Loads or creates the server's certificate. Undefined for `off`. The caller disposes.
  * @throws MirrorError `CONFIGURATION` for files that cannot be used, `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openTlsIdentity(options: TlsIdentityOptions): Promise<TlsIdentity | undefined> {

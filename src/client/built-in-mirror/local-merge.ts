@@ -48,7 +48,7 @@ export async function mergeDataDirectory(from: string, to: string): Promise<bool
   return true
 }
 
-/** As `mergeDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins. */
+/** Like `mergeDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins. */
 export async function migrateDataDirectory(from: string, to: string): Promise<void> {
   if (!(await mergeDataDirectory(from, to))) throw new Error(`${from} has the format of another version`)
   await fallbackIfMissing(

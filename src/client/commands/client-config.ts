@@ -159,8 +159,9 @@ function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCre
   if (programs === undefined)
     throw usageError('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
   process.stdout.write(formatVersionManagerSetup(baseUrl, programs))
-  const needs = [needsCredentials && 'a token', hasPrivateCa && "the mirror's CA"].filter(Boolean).join(' and ')
-  if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/other-tools.md#version-managers\n`)
+  const requirements = [needsCredentials && 'a token', hasPrivateCa && "the mirror's CA"].filter(Boolean).join(' and ')
+  if (requirements)
+    process.stderr.write(`Installers also need ${requirements}; see ${baseUrl}docs/other-tools.md#version-managers\n`)
 }
 
 /** A configuration comes before a login, because an operator who has both means the configuration. */

@@ -16,7 +16,10 @@ import { type ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 
 const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
 const TERRAGRUNT_HASH = '[A-Za-z0-9_-]'.repeat(27)
-/** Path fragments of the download directories of clients, Terragrunt (wherever its cache is) and their library. */
+/**
+ * Path fragments of the download directories of clients, of Terragrunt (wherever its cache is), and of the download
+ * library that both use.
+ */
 const DOWNLOAD_DIRECTORIES = [
   '.terraform',
   '.terragrunt-cache',

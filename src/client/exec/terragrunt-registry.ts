@@ -104,8 +104,8 @@ async function findUserToken({ registry, env }: Target): Promise<string | undefi
 }
 
 /**
- * Extends `SSL_CERT_FILE` or `SSL_CERT_DIR`, whichever the user has set, because hooks inherit them and some programs
- * read only one.
+ * Extends `SSL_CERT_FILE` if the user has set only that, and otherwise `SSL_CERT_DIR`. Hooks inherit these variables,
+ * and some programs read only one of them.
  */
 async function trustCertificate(
   certificate: string,

@@ -19,7 +19,7 @@ interface Run {
 }
 
 /**
- * Reports the sources of the units after Terragrunt has failed.
+ * Adds the sources of the units to the session's report, after Terragrunt has failed.
  * @throws plain system errors
  */
 export async function reportTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {

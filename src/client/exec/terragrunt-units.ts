@@ -60,15 +60,15 @@ export async function readTerragruntUnits(
     const below = entries.filter((entry) => entry.isDirectory() && !/^(?:\.|node_modules$)/.test(entry.name))
     if (isRecursive && paths.length < MAX_DIRECTORIES) paths.push(...below.map(({ name }) => join(path, name)))
     if (!entries.some(({ name }) => isTerragruntFile(name))) continue
-    const reading = startRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
-    await scanRootRequirements({ tree, path }, reading).catch(() => undefined)
+    const scan = startRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
+    await scanRootRequirements({ tree, path }, scan).catch(() => undefined)
     units.push({
-      clients: [...reading.requirements.clients],
-      usesDefaultRegistry: callsDefaultRegistry(reading.requirements),
-      hosts: reading.requirements.problems.flatMap(({ directHost }) => directHost ?? []),
+      clients: [...scan.requirements.clients],
+      usesDefaultRegistry: callsDefaultRegistry(scan.requirements),
+      hosts: scan.requirements.problems.flatMap(({ directHost }) => directHost ?? []),
       readsDefaultRegistry,
       directory: join(directory, path),
-      calls: listCalls(reading.requirements, directory),
+      calls: listCalls(scan.requirements, directory),
       hasModuleFiles: entries.some(({ name }) => getTerraformFileKind(name) === 'module'),
     })
   }
@@ -91,7 +91,7 @@ function listCalls({ calls, separate }: InitRequirements, directory: string): Te
     version,
     location: `${join(directory, file)}:${line}`,
   }))
-  return [...own, ...separate.flatMap((needs) => listCalls(needs, directory))]
+  return [...own, ...separate.flatMap((requirements) => listCalls(requirements, directory))]
 }
 
 function findWorkTree(directory: string): string | undefined {

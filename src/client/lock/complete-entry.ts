@@ -31,12 +31,12 @@ export interface LockEntryCheckResult {
 /** Finds the hashes that `providers lock` would add to an entry, and checks the recorded ones against the mirror. */
 export async function checkLockEntryHashes(
   entry: LockedProvider,
-  mirror: ProviderHashFetcher,
+  fetcher: ProviderHashFetcher,
   { platforms, skipUnavailable, verifyAll }: LockCompletionOptions,
 ): Promise<LockEntryCheckResult> {
   const result: LockEntryCheckResult = { missing: [], problems: [], warnings: [], unverified: [] }
   const packages: LockHashes[] = []
-  const responses = await Promise.allSettled(platforms.map((platform) => mirror.get(entry, platform)))
+  const responses = await Promise.allSettled(platforms.map((platform) => fetcher.get(entry, platform)))
   for (const [index, response] of responses.entries()) {
     if (response.status === 'fulfilled') {
       if (response.value.h1 === undefined)
@@ -56,7 +56,7 @@ export async function checkLockEntryHashes(
   const foreignZh = unknown.find((hash) => hash.startsWith('zh:'))
   if (foreignZh !== undefined)
     result.problems.push(`${foreignZh} is not among its published checksums. ${CONTRADICTION}. ${PARTIAL_CHECKSUMS}`)
-  else if (unknown.length > 0) await traceHashes(unknown, { entry, mirror, packages, verifyAll, result })
+  else if (unknown.length > 0) await traceHashes(unknown, { entry, fetcher, packages, verifyAll, result })
   result.missing.push(...[...verified].filter((hash) => !entry.hashes.includes(hash)))
   return result
 }
@@ -70,19 +70,19 @@ async function traceHashes(
   hashes: readonly string[],
   parts: {
     entry: LockedProvider
-    mirror: ProviderHashFetcher
+    fetcher: ProviderHashFetcher
     packages: readonly LockHashes[]
     verifyAll: boolean
     result: LockEntryCheckResult
   },
 ): Promise<void> {
-  const { entry, mirror, packages, verifyAll, result } = parts
+  const { entry, fetcher, packages, verifyAll, result } = parts
   const unmatched = new Set(hashes)
   let failure: Error | undefined
   const recordFailure = (error: Error): undefined => {
     if (getMirrorRejectionCode(error) !== 'PLATFORM_NOT_FOUND') failure ??= error
   }
-  const known = (await mirror.listKnown(entry).catch(recordFailure)) ?? new Map<string, string[]>()
+  const known = (await fetcher.listKnown(entry).catch(recordFailure)) ?? new Map<string, string[]>()
   for (const hash of [...known.values()].flat()) unmatched.delete(hash)
   const published = new Set([...known.keys(), ...packages.flatMap(({ platforms }) => platforms)])
   const unfetched = [...new Set([...COMMON_PLATFORMS.filter((each) => published.has(each)), ...published])].filter(
@@ -96,7 +96,7 @@ async function traceHashes(
       else result.problems.push(`it has more h1: hashes than platforms. ${CONTRADICTION}`)
       return
     }
-    unmatched.delete((await mirror.get(entry, platform).catch(recordFailure))?.h1 ?? '')
+    unmatched.delete((await fetcher.get(entry, platform).catch(recordFailure))?.h1 ?? '')
   }
   const [hash] = unmatched
   if (hash === undefined) return

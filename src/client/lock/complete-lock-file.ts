@@ -35,7 +35,7 @@ export function isEmptyLockFile({ warnings }: LockFileResult): boolean {
 /** Adds the missing hashes to a lock file, unless `check` is set. A file with an error is left as it is. */
 export async function completeLockFile(
   file: string,
-  mirror: ProviderHashFetcher,
+  fetcher: ProviderHashFetcher,
   options: LockCompletionOptions & { readonly check: boolean },
 ): Promise<LockFileResult> {
   const fail = (error: string): LockFileResult => ({
@@ -58,7 +58,7 @@ export async function completeLockFile(
     const completions = await Promise.all(
       entries.map(async (entry) => {
         const name = { address: formatProviderAddress(entry.address), version: entry.version }
-        const completion = await checkLockEntryHashes(entry, mirror, options)
+        const completion = await checkLockEntryHashes(entry, fetcher, options)
         if (entry.hashes.includes(PENDING_HASH_MARKER)) {
           const remedy = options.check ? 'run "terramirror lock" to remove it' : 'an update of the file removes it'
           completion.warnings.push(

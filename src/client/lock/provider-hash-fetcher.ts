@@ -30,7 +30,10 @@ const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object
 type Mirror = ConnectedMirror & Pick<ExecSessionSettings, 'isImplied'>
 type Release = Pick<LockedProvider, 'address' | 'version'>
 
-/** Fetches provider hashes from a mirror, once for all lock files. Methods throw MirrorError. */
+/**
+ * Fetches provider hashes from a mirror. Each is requested once, however many lock files need it. Methods throw
+ * MirrorError.
+ */
 export class ProviderHashFetcher implements AsyncDisposable {
   readonly #mirror: Mirror
   readonly #limit = new ConcurrencyLimit(CONCURRENCY)

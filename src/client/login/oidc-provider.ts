@@ -21,7 +21,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/\(invalid_scope\)$/, 'change auth.login.scopes'],
 ]
 
-type Client = Omit<StoredLogin, keyof LoginToken | 'refreshToken'>
+type ClientSettings = Omit<StoredLogin, keyof LoginToken | 'refreshToken'>
 
 /** What a provider has issued. */
 export interface OidcTokenGrant {
@@ -39,18 +39,18 @@ export interface DeviceFlow {
   finish(): Promise<OidcTokenGrant>
 }
 
-/** The company's OIDC provider, as a public client uses it. All methods throw CommandError, without tokens. */
+/** A public client of the company's OIDC provider. All methods throw CommandError, whose message has no tokens. */
 export class OidcProvider {
-  readonly #client: Client
+  readonly #client: ClientSettings
   readonly #config: oidc.Configuration
 
-  private constructor(client: Client, config: oidc.Configuration) {
+  private constructor(client: ClientSettings, config: oidc.Configuration) {
     this.#client = client
     this.#config = config
   }
 
   /** Trusts the public CAs, the system's CAs and the mirror's private CA. */
-  static async discover(client: Client): Promise<OidcProvider> {
+  static async discover(client: ClientSettings): Promise<OidcProvider> {
     const options = { timeout: REQUEST_LIMIT_SECONDS, [oidc.customFetch]: createFetch(client.ca ?? []) }
     const { issuer, clientId, publicClientSecret: secret } = client
     const authentication = secret === undefined ? oidc.None() : oidc.ClientSecretPost(secret)
@@ -188,7 +188,7 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
   }
 }
 
-function withCommandErrors<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
+function withCommandErrors<T>({ issuer }: ClientSettings, work: Promise<T>): Promise<T> {
   return work.catch((error: Error) => {
     throw new CommandError(`${issuer}: ${describeFailure(error)}`, { cause: error })
   })

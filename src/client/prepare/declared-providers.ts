@@ -20,9 +20,9 @@ export interface DeclaredProviders {
 
 /** The providers that a root module and its local modules require. The client reports unreadable files. */
 export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
-  const reading = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
-  await scanRootModule({ tree: openSourceTree(directory), path: '' }, reading)
-  const { providers, calls, problems } = reading.requirements
+  const scan = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
+  await scanRootModule({ tree: openSourceTree(directory), path: '' }, scan)
+  const { providers, calls, problems } = scan.requirements
   return {
     addresses: providers.map(({ source }) => source),
     mayBeMore: calls.length > 0 || problems.some(({ kind }) => kind === 'unknown'),

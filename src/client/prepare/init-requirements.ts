@@ -60,21 +60,21 @@ export async function readInitRequirements(
   const args = [env.TF_CLI_ARGS_init ?? '', ...init.argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
   const tree = openSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
-  const reading = startRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
-  await scanRootModule({ tree, path: '' }, reading)
+  const scan = startRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
+  await scanRootModule({ tree, path: '' }, scan)
 
   const installed = await listInstalledModules(init.dataDirectory)
   const copied = init.fromModule && toModuleRequirement({ source: init.fromModule, version: undefined }, registry)
   const modules: InitRequirement[] = copied ? [copied] : []
   // Following a call appends the calls of its module.
-  for (const call of reading.requirements.calls) {
+  for (const call of scan.requirements.calls) {
     const module = toModuleRequirement(call, registry)
     const recorded = installed.find((each) => isInstalledFor(call, each, registry))?.Dir
     const found =
       (await findModuleMissingFromManifest(call, { address: module?.address, dataDirectory, session })) ?? recorded
     if (found !== undefined) {
       const path = relative(directory, resolve(directory, found)).replaceAll(sep, '/')
-      await call.follow({ tree, path }, { ...reading, key: call.key })
+      await call.follow({ tree, path }, { ...scan, key: call.key })
     }
     // An outdated `modules.json` may name what is gone.
     const isInstalled = recorded !== undefined && !init.isUpgrade && existsSync(resolve(directory, recorded))
@@ -82,14 +82,14 @@ export async function readInitRequirements(
   }
   // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
   const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
-  const providers = (init.installsProviders ? listProviders(reading.requirements) : []).filter(
+  const providers = (init.installsProviders ? listProviders(scan.requirements) : []).filter(
     (requirement) => requirement.hashes?.length || !present.some((each) => fulfills(each, requirement)),
   )
   const locate = (requirement: InitRequirement): InitRequirement => ({
     ...requirement,
     places: requirement.places?.map((place) => join(directory, place)) ?? [],
   })
-  const required = reading.requirements.providers.map(({ source }) => formatProviderAddress(source))
+  const required = scan.requirements.providers.map(({ source }) => formatProviderAddress(source))
   // A client ignores what the other client has locked.
   const own = providers.filter(
     ({ address }) =>

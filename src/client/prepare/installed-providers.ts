@@ -51,8 +51,8 @@ export async function listInstalledProviders(dataDirectory: string): Promise<Ins
 }
 
 /**
- * Whether each file has the right size, and its owner can still write and run it. A `chmod` in another root module also
- * affects hard-linked files.
+ * Whether the client can keep this provider: each file has the right size, and its owner can still write and run it. A
+ * `chmod` in another root module also affects hard-linked files.
  */
 export async function isInstalledProviderUsable(
   { path }: InstalledProvider,

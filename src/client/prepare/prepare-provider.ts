@@ -61,21 +61,21 @@ export async function prepareProvider(
   const { init, env, session, connection, store, canWriteLockFile, signal } = parts
   const isLocked = (text: string): boolean => entry.hashes.includes(text)
   const request = { client: init.client, env, platform: CURRENT_PLATFORM, signal }
-  const published = await fetchMirrorPackageMetadata(connection, entry, request)
-  const { digest } = published
+  const metadata = await fetchMirrorPackageMetadata(connection, entry, request)
+  const { digest } = metadata
   const stored = await store.find(digest)
   const hasHashes = entry.hashes.length > 0
   let verifier: string | undefined
   if (!hasHashes) {
     await parts.getClientVersion()
-    const key = `signature of ${hash('sha256', `${entry.source} ${published.checksums}`)}`
-    verifier = await session.once(key, () => verifyPackageSignature(connection, published, signal), signal)
+    const key = `signature of ${hash('sha256', `${entry.source} ${metadata.checksums}`)}`
+    verifier = await session.once(key, () => verifyPackageSignature(connection, metadata, signal), signal)
   }
   // The client rewrites an entry only when it installs the provider.
   const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING_HASH_MARKER))
   const isKept = mayKeep && (stored === undefined || (await isInstalledProviderUsable(installed, stored)))
   if (isKept && stored !== undefined && isLocked(stored.h1)) {
-    return { ...published, entry, manifest: stored, isInstalled: true, isNew: false, missingHashes: [] }
+    return { ...metadata, entry, manifest: stored, isInstalled: true, isNew: false, missingHashes: [] }
   }
   if (isKept || !canWriteLockFile) {
     const hashes = stored ? [stored.h1] : await fetchKnownH1Hashes(connection, entry, request)
@@ -101,15 +101,15 @@ export async function prepareProvider(
       (!session.settings.isBuiltIn && h1 === (await fetchVerifiedH1Hash(connection, entry, request))),
     unpack: async (work) => {
       isNew = true
-      const unpacked = assertLocked(await download(published, work, parts))
+      const unpacked = assertLocked(await download(metadata, work, parts))
       await session.storeResult(resultKey, unpacked.h1)
       return unpacked
     },
     signal,
   })
   assertLocked(manifest)
-  const missingHashes = await findMissingHashes(entry, [manifest.h1, ...published.signedHashes], published, parts)
-  return { ...published, entry, manifest, isInstalled: false, isNew, verifier, missingHashes }
+  const missingHashes = await findMissingHashes(entry, [manifest.h1, ...metadata.signedHashes], metadata, parts)
+  return { ...metadata, entry, manifest, isInstalled: false, isNew, verifier, missingHashes }
 }
 
 async function download(

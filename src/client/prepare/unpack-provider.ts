@@ -7,8 +7,8 @@ import { StreamingZipExtractor } from './streaming-zip-extractor.ts'
 import { PORTABLE_FILE_NAME_PATTERN, type UnpackedProviderManifest } from './unpacked-provider-store.ts'
 
 /**
- * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the same file modes as a
- * client.
+ * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the file modes that a
+ * client would set.
  * @throws Error if the archive does not have the SHA-256 `digest`, is unsafe, or is not supported here
  */
 export async function unpackProvider(
@@ -18,8 +18,8 @@ export async function unpackProvider(
   const path = join(work, 'archive.zip')
   await using extractor = await StreamingZipExtractor.create(path, limits)
   if ((await extractor.receive(source)) !== digest) throw new Error('the archive does not match its checksum')
-  const unsafeEntry = await findZipSafetyProblem(path)
-  if (unsafeEntry !== undefined) throw new Error(unsafeEntry)
+  const problem = await findZipSafetyProblem(path)
+  if (problem !== undefined) throw new Error(problem)
   const zip = await openPromise(path, { decodeStrings: false })
   const files: UnpackedProviderManifest['files'] = []
   const contents = new Map<string, { sha256: string }>()
