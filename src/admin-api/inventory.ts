@@ -230,8 +230,8 @@ export const OriginState = z.object({
 export type OriginState = z.infer<typeof OriginState>
 export const OriginStateList = z.object({ items: z.array(OriginState), next: z.null() })
 
-const PrefetchFigures = z.object({ fetched: z.int(), used: z.int(), unusedBytes: byteCountSchema })
-export type PrefetchStatistics = z.infer<typeof PrefetchFigures>
+const prefetchStatisticsSchema = z.object({ fetched: z.int(), used: z.int(), unusedBytes: byteCountSchema })
+export type PrefetchStatistics = z.infer<typeof prefetchStatisticsSchema>
 
 const total = z.object({ count: z.int(), bytes: byteCountSchema })
 const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: timestampSchema }))
@@ -278,7 +278,7 @@ export const MirrorStatistics = z.object({
   evictions: z.object({ items: z.int(), bytes: byteCountSchema }),
   quarantine: z.object({ files: z.int(), bytes: byteCountSchema }),
   /** Prefetched items of all time, and how many of them clients used. Missing if prefetching is off. */
-  prefetch: PrefetchFigures.optional(),
+  prefetch: prefetchStatisticsSchema.optional(),
   /**
    * The last reload, if any. `error` says why it was rejected, and `needsRestart` lists changed settings that need a
    * restart.

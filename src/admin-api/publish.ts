@@ -47,15 +47,15 @@ export const UnpublishPreview = z.object({
 })
 export type UnpublishPreview = z.infer<typeof UnpublishPreview>
 
-const Removal = z.object({
+const unpublishRemovalSchema = z.object({
   removed: z.array(z.string()),
   /** Copies that the mirror knows of and could not delete. */
   remaining: z.array(z.object({ place: z.string(), reason: z.string() })),
 })
-export type UnpublishRemoval = z.infer<typeof Removal>
+export type UnpublishRemoval = z.infer<typeof unpublishRemovalSchema>
 
 /** `POST /unpublish`. `forgotten`: the version number can be published again. */
-export const UnpublishResult = Removal.extend({
+export const UnpublishResult = unpublishRemovalSchema.extend({
   address: z.string(),
   version: z.string(),
   forgotten: z.boolean(),

@@ -81,9 +81,9 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> 
     throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: `${ADMIN_API_BASE_PATH}/` })
   })
   app.onError((error, context) => {
-    const exchange = getHttpExchange(context.env.incoming)
-    exchange.error = toAdminError(error)
-    return toAdminErrorResponse(exchange.error, exchange.id)
+    const logContext = getHttpExchange(context.env.incoming)
+    logContext.error = toAdminError(error)
+    return toAdminErrorResponse(logContext.error, logContext.id)
   })
   return app
 }

@@ -58,9 +58,13 @@ export function createAdminRequestAccounting({
   log,
 }: Pick<AdminRequestListenerParts, 'observer' | 'log'>): RequestListenerParts['recorder'] {
   return {
-    end(exchange, ending) {
-      observer.adminRequestEnded({ route: exchange.route, status: ending.status, seconds: getRequestSeconds(exchange) })
-      logRequest(log, exchange, ending)
+    end(logContext, ending) {
+      observer.adminRequestEnded({
+        route: logContext.route,
+        status: ending.status,
+        seconds: getRequestSeconds(logContext),
+      })
+      logRequest(log, logContext, ending)
     },
   }
 }

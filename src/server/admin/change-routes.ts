@@ -123,9 +123,9 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
       return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept })), 200)
     } catch (error) {
       if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
-      const exchange = getHttpExchange(context.env.incoming)
-      exchange.error = error
-      const conflict = { ...toErrorResponseBody(error, exchange.id), ...changedResult(error.fields) }
+      const logContext = getHttpExchange(context.env.incoming)
+      logContext.error = error
+      const conflict = { ...toErrorResponseBody(error, logContext.id), ...changedResult(error.fields) }
       return context.json(asMutable<RefreshConflict>(conflict), 409)
     }
   })

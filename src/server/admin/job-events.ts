@@ -23,9 +23,9 @@ export function sendJobEvents(
   const disconnected = new AbortController()
   outgoing.once('close', () => disconnected.abort())
   if (outgoing.destroyed) disconnected.abort()
-  const exchange = getHttpExchange(incoming)
+  const logContext = getHttpExchange(incoming)
   const onSent = (bytes: number): void => {
-    exchange.sentBytes += bytes
+    logContext.sentBytes += bytes
   }
   const signal = AbortSignal.any([disconnected.signal, stopping])
   const frames = streamFrames(events(signal), { signal, keepAliveMs, onSent })

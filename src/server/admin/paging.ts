@@ -14,7 +14,7 @@ export function toPageRequest({ cursor, limit }: PageQuery): PageRequest {
   return { limit, ...(cursor === undefined ? {} : { after: Buffer.from(cursor, 'base64url').toString() }) }
 }
 
-/** Like `toPageResponse`, for a page of the bucket's contents. */
+/** Like `toPaginatedResponse`, for a page of the bucket's contents. */
 export function toFleetPageResponse<Item>(page: ListPage<Item> & { readonly indexedAt: string }) {
   return { ...toPageResponse<Item>(page as ListPage<DeepReadonly<Item>>), indexedAt: page.indexedAt }
 }

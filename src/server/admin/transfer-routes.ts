@@ -134,14 +134,14 @@ async function* countSentBytes(
   bytes: AsyncIterable<Uint8Array>,
   { env }: Context<AdminHonoEnv>,
 ): AsyncGenerator<Uint8Array> {
-  const exchange = getHttpExchange(env.incoming)
+  const logContext = getHttpExchange(env.incoming)
   try {
     for await (const chunk of bytes) {
-      exchange.sentBytes += chunk.length
+      logContext.sentBytes += chunk.length
       yield chunk
     }
   } catch (error) {
-    exchange.error = error instanceof Error ? error : new Error(String(error))
+    logContext.error = error instanceof Error ? error : new Error(String(error))
     // Closing the connection is the only way left to signal that the response is incomplete.
     env.outgoing.destroy()
   }

@@ -117,9 +117,9 @@ async function respondWhenJobEnds(
 }
 
 function fail(context: Context<AdminHonoEnv>, result: object, message: string): Response {
-  const exchange = getHttpExchange(context.env.incoming)
-  exchange.error = new MirrorError('WARM_FAILED', message, {})
-  return context.json({ ...toErrorResponseBody(exchange.error, exchange.id), ...result }, 422)
+  const logContext = getHttpExchange(context.env.incoming)
+  logContext.error = new MirrorError('WARM_FAILED', message, {})
+  return context.json({ ...toErrorResponseBody(logContext.error, logContext.id), ...result }, 422)
 }
 
 function warnIfEmpty(items: number): { warnings?: string[] } {

@@ -46,12 +46,12 @@ export class PolicyExplainer {
     const name = version === null ? address : `${address} ${version}`
     const violations = await findViolations(filter, name)
     const facts = violations.map((violation) => violationToFinding(violation))
-    const hiding = violations.find(({ enforced }) => enforced)
-    if (hiding !== undefined) {
+    const enforcedViolation = violations.find(({ enforced }) => enforced)
+    if (enforcedViolation !== undefined) {
       return {
         address,
         version,
-        summary: `${name} ${describeViolationEffect(hiding)}.`,
+        summary: `${name} ${describeViolationEffect(enforcedViolation)}.`,
         findings: [...facts, ...findings],
       }
     }
@@ -188,7 +188,7 @@ export class PolicyExplainer {
       ? { about: 'policy', verdict: 'hidden', text: `${callers} see no version of it.` }
       : { about: 'policy', verdict: 'ok', text: `${callers} may see ${formatNewestVersions(visible) || 'it'}.` }
     const others = hidden.map(
-      (fact): ExplainFinding => (hidesAll || fact.verdict === 'ok' ? fact : { ...fact, isPartial: true }),
+      (finding): ExplainFinding => (hidesAll || finding.verdict === 'ok' ? finding : { ...finding, isPartial: true }),
     )
     return { hidesAll, facts: [seen, ...others, ...(await explainUndated(filter, item, visible))] }
   }

@@ -21,8 +21,8 @@ export function renderRadioGroup({ name, legend, options }: RadioGroup): HtmlMar
 }
 
 /** Style that hides the parts of the other options. Browsers without `:has()` show all parts. */
-export function buildRadioGroupCss(choices: readonly RadioGroup[]): string {
-  const rules = choices.flatMap(({ name, options }) =>
+export function buildRadioGroupCss(groups: readonly RadioGroup[]): string {
+  const rules = groups.flatMap(({ name, options }) =>
     options.map(
       ({ value }) => `body:has(#${name}-${value}:checked) [data-${name}]:not([data-${name}="${value}"]){display:none}`,
     ),

@@ -69,8 +69,8 @@ const OWN_STYLE =
 
 /** Creates the renderer of the setup page. All input is escaped. */
 export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: SetupPageRequest) => HtmlPage {
-  return (context) => {
-    const { baseUrl, wrongPath, auth } = context
+  return (request) => {
+    const { baseUrl, wrongPath, auth } = request
     return renderPageLayout({
       title: `${wrongPath === undefined ? '' : 'Not found · '}Terramirror at ${baseUrl.host}`,
       style: OWN_STYLE,
@@ -78,8 +78,8 @@ export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: 
       main: html`${wrongPath === undefined ? '' : wrongPathNotice(wrongPath)}
 ${baseUrl.protocol === 'https:' ? '' : plainHttpNotice()}
 ${introduction(mirror, baseUrl)}
-${sections(mirror, context)}`,
-      footer: footer(mirror, context),
+${sections(mirror, request)}`,
+      footer: footer(mirror, request),
     })
   }
 }

@@ -68,7 +68,7 @@ export interface ActivityRecord {
   readonly coverage: HistoryCoverage
 }
 
-/** The stored form of an `ActivityRecord`. Older releases can read it, but drop the optional fields on rewrite. */
+/** The stored form of an `ActivityHistory`. Older releases can read it, but drop the optional fields on rewrite. */
 export const storedActivitySchema = z.object({
   hours: z.array(HourlyTraffic.partial({ hitBytes: true })),
   rejections: z.array(RejectedRequestSummary),

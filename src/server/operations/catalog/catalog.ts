@@ -34,7 +34,7 @@ const LARGE_CACHE = 5_000
 const REUSE_MS = 5_000
 const MAX_TYPOS = 2
 
-/** Who is browsing. What a viewer may not see is treated as not cached. */
+/** What the person who is browsing may see. Everything else is treated as not cached. */
 export interface CatalogViewer {
   readonly allowsOrigin: (hostname: Hostname) => boolean
   readonly allowsRepository: (address: RepositoryAddress) => boolean

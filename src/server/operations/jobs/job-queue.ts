@@ -143,10 +143,10 @@ export class JobQueue {
     const { findHandler, log } = this.#parts
     let failure: unknown
     try {
-      const kind = findHandler(running.live.kind)
-      if (kind === undefined) throw new Error(`unknown kind of job: ${running.live.kind}`)
+      const handler = findHandler(running.live.kind)
+      if (handler === undefined) throw new Error(`unknown kind of job: ${running.live.kind}`)
       run.signal.throwIfAborted()
-      await kind.run(kind.request.parse(request), run)
+      await handler.run(handler.request.parse(request), run)
     } catch (error) {
       failure = error
     }

@@ -39,7 +39,7 @@ export class JobScheduler {
   readonly #observer: JobObserver | undefined
   readonly #journals: JobJournalStore
   readonly #queue: JobQueue
-  readonly #kinds = new Map<JobKindName, JobHandler<unknown>>()
+  readonly #handlers = new Map<JobKindName, JobHandler<unknown>>()
   readonly #live = new Map<string, LiveJob>()
   readonly #ended: EndedJobStore
   readonly #closing = new AbortController()
@@ -53,7 +53,7 @@ export class JobScheduler {
     this.#observer = observer
     this.#journals = journals
     this.#ended = new EndedJobStore({ journals, now, log })
-    const findHandler = (name: JobKindName) => this.#kinds.get(name)
+    const findHandler = (name: JobKindName) => this.#handlers.get(name)
     this.#queue = new JobQueue({
       journals,
       findHandler,
@@ -64,22 +64,22 @@ export class JobScheduler {
     })
   }
 
-  /** Adds a kind. Must be called before a job of that kind starts or resumes. */
-  register<Request>(kind: JobHandler<Request>): void {
-    // Safe: `run` gets what the schema of the kind has parsed.
-    this.#kinds.set(kind.kind, kind as JobHandler<unknown>)
+  /** Adds the handler for one kind of job. Must be called before a job of that kind starts or resumes. */
+  register<Request>(handler: JobHandler<Request>): void {
+    // Safe: `run` gets what the handler's schema has parsed.
+    this.#handlers.set(handler.kind, handler as JobHandler<unknown>)
   }
 
   /**
    * Starts or queues a job. It is durable when this resolves.
    * @throws MirrorError `TOO_MANY_JOBS`, `SHUTTING_DOWN`, `STORAGE_*`, or any error from the handler's `check`
    */
-  async start<Request>(kind: JobHandler<Request>, request: Request): Promise<ReadonlyJob> {
-    await kind.check?.(request)
+  async start<Request>(handler: JobHandler<Request>, request: Request): Promise<ReadonlyJob> {
+    await handler.check?.(request)
     this.#closing.signal.throwIfAborted()
     if (this.#queue.waiting + this.#creating >= MAX_WAITING) throw tooManyJobs()
     const createdAt = new Date(this.#now()).toISOString()
-    const head: JobWithoutTotals = { id: this.#newId(), kind: kind.kind, state: 'queued', createdAt }
+    const head: JobWithoutTotals = { id: this.#newId(), kind: handler.kind, state: 'queued', createdAt }
     const { job } = new LiveJob(head)
     this.#creating += 1
     try {

@@ -80,18 +80,18 @@ export class LiveJob {
     return lost
   }
 
-  /** See `JobScheduler.events`. */
+  /** See `BackgroundJobService.events`. */
   async *events(signal: AbortSignal): AsyncGenerator<ReadonlyJobEvent, void, undefined> {
-    const watch = new JobWatcher(this)
-    this.#watchers.add(watch)
+    const watcher = new JobWatcher(this)
+    this.#watchers.add(watcher)
     try {
-      yield* watch.events(signal)
+      yield* watcher.events(signal)
     } finally {
-      this.#watchers.delete(watch)
+      this.#watchers.delete(watcher)
     }
   }
 
   #notifyWatchers(item?: string): void {
-    for (const watch of this.#watchers) watch.changed(item)
+    for (const watcher of this.#watchers) watcher.changed(item)
   }
 }

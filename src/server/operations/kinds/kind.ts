@@ -22,14 +22,14 @@ export interface AddressOperations extends VersionMetadataSource {
   fetchList(context: RequestContext): Promise<OriginVersionList>
   /** The versions that clients can install from the cache, ascending. */
   cachedVersions(): Promise<Version[]>
-  /** Facts about the address itself, which every explanation includes. */
+  /** Findings about the address itself, which every explanation includes. */
   explainAddress?(): Promise<ExplainFinding[]>
   explainVersion(version: Version): Promise<Omit<VersionExplanation, 'list'>>
   /** Allows rejected archives to be downloaded again. */
   clearRejections?(version: Version | undefined): void
   /**
    * Compares a version with its origin.
-   * @throws the same errors as `OriginRefresher.refresh`
+   * @throws the same errors as `CachedItemRefresher.refresh`
    */
   refresh(version: Version, options: { accept: boolean }): Promise<Omit<RefreshResult, 'address' | 'version'>>
   /** The versions that have any record. */
@@ -39,10 +39,10 @@ export interface AddressOperations extends VersionMetadataSource {
   /** Each spelling under which a version is recorded, with the digests of its archives, cached or not. */
   findRecorded(version: Version): Promise<{ id: ItemVersion; digests: Sha256[] }[]>
   /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */
-  restore(part: VersionAndPlatform, leaving: AbortSignal): Promise<void>
+  restore(part: VersionAndPlatform, cancelSignal: AbortSignal): Promise<void>
   /** Fetches what policies need to check an item before it is prefetched. */
   preparePrefetch?(part: VersionAndPlatform, context: RequestContext): Promise<void>
-  /** As `PrefetchSource.fetch`. */
+  /** See `PrefetchSource.fetch`. */
   prefetch(part: VersionAndPlatform, options: { maxBytes: number; shutdown: AbortSignal }): Promise<PrefetchResult>
   /** `isFirst`: the export has no other item of this version yet. Undefined if a record or file is missing. */
   export(part: VersionAndPlatform, options: { isFirst: boolean }): Promise<ItemToExport | undefined>

@@ -1,15 +1,15 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import type { MirrorError } from '../../../base/errors.ts'
 
-type Topic = Pick<ExplainFinding, 'about' | 'part'>
+type FindingLabel = Pick<ExplainFinding, 'about' | 'part'>
 
-/** The topic of a finding about one of several parts, such as the archive for `linux_amd64`. */
-export function createFindingTopic(kind: 'platform' | 'archive' | 'tag', name: string): Topic {
+/** The label of a finding about one of several parts, such as the archive for `linux_amd64`. */
+export function createFindingTopic(kind: 'platform' | 'archive' | 'tag', name: string): FindingLabel {
   return { about: `${kind} ${name}`, part: { kind, name } }
 }
 
 /** `at` is in milliseconds since 1970. */
-export function errorToFinding(topic: Topic, error: MirrorError, at?: number): ExplainFinding {
+export function errorToFinding(topic: FindingLabel, error: MirrorError, at?: number): ExplainFinding {
   const { upstreamUrl } = error.fields as { upstreamUrl?: unknown }
   return {
     ...topic,
@@ -43,7 +43,7 @@ export function describeTimeAgo(at: number, now: number): string {
 }
 
 /** Reports that an archive is not cached, and what happens when a client requests it. */
-export function createNotCachedFinding(topic: Topic, isSealed: boolean): ExplainFinding {
+export function createNotCachedFinding(topic: FindingLabel, isSealed: boolean): ExplainFinding {
   const then = isSealed
     ? 'clients cannot install it. Import it, or warm it while online'
     : 'the mirror fetches it when the first client requests it'

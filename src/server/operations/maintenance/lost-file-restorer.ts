@@ -51,10 +51,10 @@ export class LostFileRestorer {
 
   /**
    * Fetches an item's files, or a version's checksums and signatures.
-   * @throws the same errors as `ArchiveCache.open`, or as fetching a module archive
+   * @throws the same errors as `ArchiveCache.open` and `ModuleArchiveCache.get`
    */
-  async fetch(id: ItemVersion, leaving: AbortSignal): Promise<void> {
-    await dispatchByItemKind(this.#parts.kinds, id).restore(id, leaving)
+  async fetch(id: ItemVersion, cancelSignal: AbortSignal): Promise<void> {
+    await dispatchByItemKind(this.#parts.kinds, id).restore(id, cancelSignal)
   }
 }
 

@@ -43,7 +43,7 @@ export function startGitBundleImport(
   return (entry) => {
     if (entry.key[0] !== BUNDLES) return undefined
     const { address: name, digest, head, seenAt, refDates } = parseExportRecord(entry, BundleRecord)
-    const take: ItemToImport['take'] = async ({ size, bytes }) => {
+    const importArchive: ItemToImport['take'] = async ({ size, bytes }) => {
       const address = parseRepositoryName(name)
       if (repositories === undefined) throw repositoryNotServedError(address)
       return await repositories.import(address, {
@@ -55,6 +55,6 @@ export function startGitBundleImport(
         receive: (save) => save(bytes),
       })
     }
-    return { address: name, digest, take }
+    return { address: name, digest, take: importArchive }
   }
 }

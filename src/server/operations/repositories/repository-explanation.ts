@@ -129,6 +129,6 @@ function summarize(findings: readonly ExplainFinding[], isSealed: boolean): stri
 /** Explains a repository that the section `git` of the configuration does not include. */
 export function explainUnservedRepository(address: RepositoryAddress, ref: string | undefined): ExplainResult {
   const name = formatRepositoryAddress(address)
-  const fact = errorToFinding({ about: 'policy' }, repositoryNotServedError(address))
-  return { address: name, version: ref ?? null, summary: `${name} is hidden: ${fact.text}.`, findings: [fact] }
+  const finding = errorToFinding({ about: 'policy' }, repositoryNotServedError(address))
+  return { address: name, version: ref ?? null, summary: `${name} is hidden: ${finding.text}.`, findings: [finding] }
 }

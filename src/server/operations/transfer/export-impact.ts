@@ -37,7 +37,7 @@ export interface ExportImpactInput {
 
 /**
  * Predicts what an export will change for clients, and adds the gaps to the wanted list. Only the import knows for
- * certain what the other mirror has. `limit` comes from `startGapCheckTimeout`.
+ * certain what the other mirror has. `limit` comes from `startDependencyCheckTimeout`.
  */
 export async function predictExportImpact(
   exported: ExportImpactInput,
@@ -46,14 +46,14 @@ export async function predictExportImpact(
 ): Promise<TransferReport> {
   const index = (names: readonly string[]) =>
     yieldToEventLoop().then(() => new AvailableVersionIndex(names, parts.clientView()))
-  const check = new TransferGapChecker(parts, await index(exported.available), limit)
+  const checker = new TransferGapChecker(parts, await index(exported.available), limit)
   const findings: TransferFinding[] = []
-  for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, limit)))
+  for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, checker, parts, limit)))
   const changes = listChanges(await index(exported.items.map(({ name }) => name)), await index(exported.earlier))
   const newest = await Array.fromAsync(withEventLoopYields(changes))
   for (const change of [...exported.items.flatMap(findBranchMove), ...newest]) {
     // Every export repeats these findings, so it has only those that the operator can fix.
-    findings.push(...(await check.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
+    findings.push(...(await checker.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
   }
   return mergeTransferReports([reportTransferFindings(findings, 'export', parts)])
 }
@@ -81,7 +81,7 @@ function* listChanges(
 /** Compares the exported commit of each pinned ref with the current commit, and with those that sets have warmed. */
 async function reviewRefs(
   { name, address, pinned }: RepositoryToExport,
-  check: TransferGapChecker,
+  checker: TransferGapChecker,
   { pins, repositories }: ExportImpactParts,
   limit: AbortSignal,
 ): Promise<TransferFinding[]> {
@@ -107,7 +107,7 @@ async function reviewRefs(
     notice(
       `moves to ${abbreviateCommit(to)}, but the pin set ${set} was warmed at ${abbreviateCommit(commit)}; warm or delete that set`,
     )
-    findings.push(...(await check.check({ address: name, ref, from: [commit], to })))
+    findings.push(...(await checker.check({ address: name, ref, from: [commit], to })))
   }
   return findings
 }

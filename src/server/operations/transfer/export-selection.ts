@@ -17,7 +17,7 @@ export interface ExportSelection {
   readonly layout?: 'export' | 'mirror' | undefined
   /** In a fleet, `replica` leaves out what this replica has not cached. Default: `fleet`. */
   readonly scope?: 'fleet' | 'replica' | undefined
-  /** Only items in this set of pins. */
+  /** Only items in this pin set. */
   readonly pins?: string | undefined
   /**
    * Only items cached at or after this time, in milliseconds since 1970. An uncached in-house item always matches,

@@ -39,7 +39,7 @@ export function startGapCheckTimeout(signal: AbortSignal): AbortSignal {
 
 /**
  * Finds the dependencies and platforms that are missing for a new version or commit, compared with the previous one.
- * Its signal comes from `startGapCheckTimeout`.
+ * Its signal comes from `startDependencyCheckTimeout`.
  */
 export class TransferGapChecker {
   readonly #parts: CachedRequirementsReaderParts

@@ -22,7 +22,7 @@ interface States<After> {
 export async function checkImportedVersions(
   address: string,
   { before, beforeGaps, after }: States<readonly Version[]>,
-  check: TransferGapChecker,
+  checker: TransferGapChecker,
 ): Promise<TransferFinding[]> {
   const findings: TransferFinding[] = []
   for await (const [index, to] of withEventLoopYields(after.entries())) {
@@ -33,7 +33,7 @@ export async function checkImportedVersions(
     // No lock file holds a module back, and it can break a root in other ways, such as by its `required_version`.
     if (detectItemKind(address) === 'module')
       findings.push({ kind: 'notice', reason: `${address} ${to} can replace ${from[0]}` })
-    findings.push(...(await check.check({ address, from, to })))
+    findings.push(...(await checker.check({ address, from, to })))
   }
   return findings
 }
@@ -41,7 +41,7 @@ export async function checkImportedVersions(
 export async function checkImportedRefs(
   address: string,
   { before, beforeGaps, after }: States<ReadonlyMap<string, string>>,
-  check: TransferGapChecker,
+  checker: TransferGapChecker,
 ): Promise<TransferFinding[]> {
   // Without any refs, it was purged.
   const changed = [...before].filter(([ref, commit]) => after.size > 0 && after.get(ref) !== commit)
@@ -64,7 +64,7 @@ export async function checkImportedRefs(
       reason: `${address} ${ref} moved from ${abbreviateCommit(commit)} to ${abbreviateCommit(to)}`,
     })
     const from = [...new Set([commit, beforeGaps.get(ref) ?? commit])]
-    if (!isChecked) findings.push(...(await check.check({ address, ref, from, to })))
+    if (!isChecked) findings.push(...(await checker.check({ address, ref, from, to })))
   }
   return findings
 }

@@ -109,7 +109,7 @@ export class ImportImpactReporter {
     const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
     const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
     const earlier = new Map(reviews.map(({ address, before }) => [address, new Map(before)]))
-    const check = new TransferGapChecker(this.#parts, available, limit, earlier)
+    const checker = new TransferGapChecker(this.#parts, available, limit, earlier)
     const reports: TransferReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {
@@ -118,8 +118,12 @@ export class ImportImpactReporter {
       const beforeGaps = (open.length > 0 && review.beforeGaps) || before
       const states = { before: new Map(before), beforeGaps: new Map(beforeGaps) }
       const findings = await (isRepositoryName(address) || address.includes(' ')
-        ? checkImportedRefs(getAddressFromItemName(address), { ...states, after: await this.#readRefs(review) }, check)
-        : checkImportedVersions(address, { ...states, after: available.versionsOf(address) }, check))
+        ? checkImportedRefs(
+            getAddressFromItemName(address),
+            { ...states, after: await this.#readRefs(review) },
+            checker,
+          )
+        : checkImportedVersions(address, { ...states, after: available.versionsOf(address) }, checker))
       const report = mergeTransferReports([
         { changes: [], gaps: open },
         reportTransferFindings(findings, 'import', this.#parts),

@@ -4,7 +4,7 @@ import type { WantedListTracker } from '../wanted/wanted.ts'
 import type { CachedRequirementsReaderParts } from './cached-requirements.ts'
 import type { TransferFinding } from './compare-requirements.ts'
 
-/** What a transfer changes for clients. */
+/** What an export changes for the clients of the mirror that imports it. */
 export interface TransferReport {
   /** Sentences, such as one for each branch that moves. */
   readonly changes: string[]

@@ -32,7 +32,7 @@ export async function queryParentForItem(
   await queryParent(parent, EXPLAIN_VERSION_PATH + encodeURI(formatItemAddress(item)), request, view)
 }
 
-/** Like `queryParentForItem`, for a ref of a git repository. */
+/** Like `assertParentMirrorHasItem`, for a ref of a git repository. */
 export async function queryParentForRef(
   view: CallerView,
   address: RepositoryAddress,

@@ -39,8 +39,8 @@ export async function findLockFileMismatch<T extends Hashed>(
 }
 
 /**
- * Adds lock files that only lack the package's platform to the coverage report. If a lock file contradicts the origin,
- * returns the failure for the first such file.
+ * Adds lock files that only lack the package's platform to the coverage report. If lock files contradict the origin,
+ * returns the failure for one of them, preferring a required file to an optional one.
  */
 export function reportLockFileMismatch(
   { name, id }: PackageToWarm,

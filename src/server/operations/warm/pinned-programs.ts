@@ -6,12 +6,12 @@ import { intersectRequestedVersions } from './requested-version.ts'
 
 /** Adds the programs that version files pin. They are best effort, because the configuration works without them. */
 export function addProgramsFromVersionFiles(
-  wanted: ParsedWarmRequest,
+  request: ParsedWarmRequest,
   files: Readonly<Record<string, string>>,
   isExtra: boolean,
 ): ParsedWarmRequest {
-  const providers: ProviderToWarm[] = [...wanted.providers]
-  const notCovered = [...wanted.notCovered]
+  const providers: ProviderToWarm[] = [...request.providers]
+  const notCovered = [...request.notCovered]
   for (const [file, content] of Object.entries(files)) {
     for (const { program, line, text } of parseVersionFile(file, content)) {
       const constraint = tryOrUndefined(() => parseProgramConstraint(text))
@@ -23,10 +23,10 @@ export function addProgramsFromVersionFiles(
       providers.push({
         address: program.address,
         wanted: intersectRequestedVersions([{ text, constraint }]),
-        platforms: wanted.platforms,
+        platforms: request.platforms,
         origin: { file, line, optional: true, isExtra },
       })
     }
   }
-  return { ...wanted, providers, notCovered }
+  return { ...request, providers, notCovered }
 }

@@ -29,11 +29,11 @@ interface Choice extends RequiredProvider {
 
 /** Applies `work` to every requested item: first modules and their dependencies, then provider packages. */
 export async function walkWarmRequest(
-  wanted: ParsedWarmRequest,
+  request: ParsedWarmRequest,
   work: WarmStrategy,
   parts: WarmWalkParts,
 ): Promise<void> {
-  await new WarmWalk(wanted, work, parts).run()
+  await new WarmWalk(request, work, parts).run()
 }
 
 class WarmWalk {
@@ -42,8 +42,8 @@ class WarmWalk {
   readonly #parts: WarmWalkParts
   readonly #packages = new Map<string, { id: PackageId; locks: LocatedLockEntry[] }>()
 
-  constructor(wanted: ParsedWarmRequest, work: WarmStrategy, parts: WarmWalkParts) {
-    this.#request = wanted
+  constructor(request: ParsedWarmRequest, work: WarmStrategy, parts: WarmWalkParts) {
+    this.#request = request
     this.#work = work
     this.#parts = parts
   }
@@ -144,13 +144,13 @@ class WarmWalk {
 
   async #listPublishedPlatforms(id: ReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
-    const call = () => createCancelableContext(this.#work.signal)
-    let listed = await providers.listPackages(view, id, call())
+    const createContext = () => createCancelableContext(this.#work.signal)
+    let listed = await providers.listPackages(view, id, createContext())
     const derived = listed.outcome === 'hit' ? listed.value.filter((each) => each.derived) : []
     // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.
     for (const { platform } of derived)
-      await providers.getDownload(view, { ...id, platform }, call()).catch(() => undefined)
-    if (derived.length > 0) listed = await providers.listPackages(view, id, call())
+      await providers.getDownload(view, { ...id, platform }, createContext()).catch(() => undefined)
+    if (derived.length > 0) listed = await providers.listPackages(view, id, createContext())
     return listed.value.map(({ platform }) => platform)
   }
 }

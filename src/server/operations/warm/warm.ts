@@ -63,7 +63,7 @@ export interface CacheWarmerParts {
 export class CacheWarmer {
   readonly #parts: CacheWarmerParts
   readonly #memoryBudget = new ParsedHclMemoryBudget()
-  /** The job kind `warm`. */
+  /** Runs jobs of the kind `warm`. */
   readonly kind: JobHandler<WarmJobRequest>
 
   constructor(parts: CacheWarmerParts) {

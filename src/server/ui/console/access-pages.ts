@@ -27,7 +27,7 @@ export async function renderPoliciesPage(context: ConsolePageContext): Promise<C
   const { global, named, auth } = context.operations.accessRules.read()
   const sections = [...named].map(([name, policy], index) => {
     const id = policyId(name)
-    // Names may differ only in case, or equal the ID of another element, so `section` would not do.
+    // Names may differ only in case, or equal the ID of another element, so `renderSection` would not do.
     return html`<section id="${id}" aria-labelledby="heading-${index}"><div><h2 id="heading-${index}">${renderBreakableName(name)}</h2><p class="key">Named policy</p></div>
 <div>${ruleList(policy, listHolders(auth, name))}</div></section>`
   })

@@ -70,7 +70,7 @@ export interface ConsoleParts extends ConsoleSignInParts {
 }
 
 /** `next` is the page that a visitor without a session wants. */
-type ConsoleEnv = AdminHonoEnv & { Variables: { visit?: ConsolePageContext; next?: string } }
+type ConsoleEnv = AdminHonoEnv & { Variables: { pageContext?: ConsolePageContext; next?: string } }
 
 /** The operator console below `/console/`. Only signing in works without a session. */
 export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
@@ -102,7 +102,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
       signal: context.req.raw.signal,
       report: (error: unknown) => recordPageError(incoming, error),
     }
-    context.set('visit', { ...parts, ...session, ...request, now: parts.now() })
+    context.set('pageContext', { ...parts, ...session, ...request, now: parts.now() })
     return await next()
   })
   const limit = limitRequestBodies()
@@ -124,10 +124,10 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   })
   app.onError((error, context) => {
     const problem = recordPageError(context.env.incoming, error)
-    const { visit, next = '' } = context.var
+    const { pageContext, next = '' } = context.var
     const main = html`${renderPageHeading('The request failed')}${renderErrorNotice(problem)}`
-    const page = visit
-      ? renderConsolePage(visit, { title: 'Error', main })
+    const page = pageContext
+      ? renderConsolePage(pageContext, { title: 'Error', main })
       : renderConsoleSignIn({ next, hasSso: hasSso() }, problem)
     return send(context, { ...page, status: problem.status })
   })
@@ -198,9 +198,9 @@ function assertSameOrigin({ headers }: IncomingMessage): void {
 
 function getPageContext(context: Context<ConsoleEnv>): ConsolePageContext {
   recordMatchedRoute(context)
-  const { visit } = context.var
-  if (visit === undefined) throw new Error('this request has no session')
-  return visit
+  const { pageContext } = context.var
+  if (pageContext === undefined) throw new Error('this request has no session')
+  return pageContext
 }
 
 function show(context: Context<ConsoleEnv>, page: ConsolePage): Response {

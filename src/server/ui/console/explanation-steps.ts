@@ -8,7 +8,7 @@ import { renderLogMessage } from './message.ts'
 
 const VERIFICATION_QUESTION = 'Was it verified?'
 const ORIGIN_QUESTION = 'What does its origin say now?'
-/** The checks of the mirror in their order, each with the topics of its facts. Any other topic is about the origin. */
+/** The mirror's checks in order, each with the topics of its findings. Any other topic is about the origin. */
 const QUESTIONS: Readonly<Record<string, readonly string[]>> = {
   'Is it allowed here?': ['policy'],
   'Does its origin list it?': ['list'],
@@ -28,10 +28,10 @@ const SEVERITY = {
 
 type Severity = (typeof SEVERITY)[keyof typeof SEVERITY]
 
-export function getHighestSeverity(facts: readonly DeepReadonly<ExplainFinding>[]): Severity {
-  const levels = facts.map(({ about, verdict, code, isPartial }) => {
+export function getHighestSeverity(findings: readonly DeepReadonly<ExplainFinding>[]): Severity {
+  const levels = findings.map(({ about, verdict, code, isPartial }) => {
     if (isPartial) return 'ok'
-    // An old version list is normal. If its origin fails, another fact says so.
+    // An old version list is normal. If its origin fails, another finding says so.
     if (about === 'list' && code === undefined && verdict === 'stale') return 'ok'
     // One malformed entry of a list leaves its other versions available.
     if (about === 'list' && code === undefined && verdict === 'refused') return 'warn'
@@ -45,18 +45,18 @@ export function isVerificationFailure({ code }: { readonly code?: string | undef
   return code !== 'RELEASE_CHANGED' && VERIFICATION_ERROR_CODES.some((each) => each === code)
 }
 
-function questionOf(fact: DeepReadonly<ExplainFinding>, hasRelease: boolean): string {
-  const { about, part, verdict } = fact
+function questionOf(finding: DeepReadonly<ExplainFinding>, hasRelease: boolean): string {
+  const { about, part, verdict } = finding
   if (verdict === 'changed') return ORIGIN_QUESTION
   // With a verified release, the failure is about what the origin offers now.
-  if (isVerificationFailure(fact) && !hasRelease) return VERIFICATION_QUESTION
+  if (isVerificationFailure(finding) && !hasRelease) return VERIFICATION_QUESTION
   return Object.entries(QUESTIONS).find(([, topics]) => topics.includes(part?.kind ?? about))?.[0] ?? ORIGIN_QUESTION
 }
 
-/** The facts of an explanation, under the questions that they answer. */
+/** The findings of an explanation, under the questions that they answer. */
 export function renderExplanationSteps(findings: readonly DeepReadonly<ExplainFinding>[]): HtmlMarkup {
   const hasRelease = findings.some(({ about, verdict }) => about === 'release' && verdict === 'ok')
-  const byQuestion = Map.groupBy(findings, (fact) => questionOf(fact, hasRelease))
+  const byQuestion = Map.groupBy(findings, (finding) => questionOf(finding, hasRelease))
   return html`<ol class="steps">${Object.keys(QUESTIONS).map((question) => {
     const facts = byQuestion.get(question)
     if (facts === undefined) return false

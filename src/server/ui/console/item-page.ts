@@ -75,9 +75,9 @@ function addRecordedVerificationFailure(
   const [last] = sortByLatestRequest(failures)
   if (last === undefined || fetches.some((each) => isAbout(subject, each) && each.lastAt > last.lastAt))
     return explanation
-  const fact = { about: 'release', verdict: 'refused', text: last.message, code: last.code } as const
+  const finding = { about: 'release', verdict: 'refused', text: last.message, code: last.code } as const
   const summary = `${last.item} failed verification when it was last requested (${last.code}).`
-  return { ...explanation, summary, findings: [...findings, fact] }
+  return { ...explanation, summary, findings: [...findings, finding] }
 }
 
 function isAbout({ name }: ConsoleItem, { item }: { item: string }): boolean {

@@ -32,11 +32,11 @@ export async function explainModuleVersion(
   const record = await parts.moduleStore.read(id)
   const isSealed = parts.sources.isSealed(id.address.hostname)
   const cached = record === undefined ? 0 : 1
-  const facts =
+  const findings =
     record === undefined
       ? [createNotCachedFinding({ about: 'archive' }, isSealed)]
       : await explainModuleRecord(record, parts, isSealed)
-  return { cached, known: cached, facts: [...facts, ...explainSource(id, parts)] }
+  return { cached, known: cached, facts: [...findings, ...explainSource(id, parts)] }
 }
 
 async function explainModuleRecord(
@@ -61,16 +61,16 @@ async function explainModuleRecord(
 
 function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts): ExplainFinding[] {
   const { checkedAt, failure, movedTag } = moduleArchives.getFetchStatus(id)
-  const facts: ExplainFinding[] = []
+  const findings: ExplainFinding[] = []
   if (movedTag !== undefined) {
     const text =
       `The tag now points to commit ${movedTag.offered} at its origin. The cached files stay; ` +
       'only a refresh with `accept` replaces them.'
-    facts.push({ about: 'origin', verdict: 'changed', text, at: new Date(movedTag.at).toISOString() })
+    findings.push({ about: 'origin', verdict: 'changed', text, at: new Date(movedTag.at).toISOString() })
   } else if (checkedAt !== undefined && failure === undefined) {
     const text = `The source was checked ${describeTimeAgo(checkedAt, now())}.`
-    facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(checkedAt).toISOString() })
+    findings.push({ about: 'origin', verdict: 'ok', text, at: new Date(checkedAt).toISOString() })
   }
-  if (failure !== undefined) facts.push(errorToFinding({ about: 'origin' }, failure.error, failure.at))
-  return facts
+  if (failure !== undefined) findings.push(errorToFinding({ about: 'origin' }, failure.error, failure.at))
+  return findings
 }

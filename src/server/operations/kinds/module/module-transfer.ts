@@ -37,7 +37,7 @@ export interface ModuleTransferParts {
   readonly openPackedModule: OpenPackedModule
 }
 
-/** As `AddressOperations.export`. Earlier states of a branch are left out. */
+/** Implements `ProviderOrModuleOperations.export`. Earlier states of a branch are left out. */
 export async function exportModule(
   id: ModuleId,
   { moduleStore }: ModuleTransferParts,

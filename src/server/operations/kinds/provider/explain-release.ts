@@ -40,17 +40,17 @@ export async function explainRelease(
   parts: ExplainReleaseParts,
 ): Promise<Omit<VersionExplanation, 'list'>> {
   const cached = await parts.providerStore.read(id)
-  const facts = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
+  const findings = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
-    facts.push({
+    findings.push({
       ...createFindingTopic('platform', name),
       verdict: 'ok',
       text: `${filename} has SHA-256 ${digest}.`,
       authentication: summarizeAuthentication(authentication),
     })
-    facts.push(...(await explainArchive({ id, name, cached }, parts)))
+    findings.push(...(await explainArchive({ id, name, cached }, parts)))
   }
-  return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, facts }
+  return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, facts: findings }
 }
 
 function explainRecord(release: ReleaseRecord | undefined): ExplainFinding {
@@ -77,26 +77,26 @@ function explainFreeze({ frozen }: ProviderVersionRecords): ExplainFinding[] {
 
 function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): ExplainFinding[] {
   const { check, failure } = releases.getLastCheck(id)
-  const facts: ExplainFinding[] =
+  const findings: ExplainFinding[] =
     failure === undefined ? [] : [errorToFinding({ about: 'origin' }, failure.error, failure.at)]
-  if (check === undefined) return facts
+  if (check === undefined) return findings
   if (check.failure !== undefined) {
-    if (failure === undefined) facts.push(errorToFinding({ about: 'origin' }, check.failure, check.at))
+    if (failure === undefined) findings.push(errorToFinding({ about: 'origin' }, check.failure, check.at))
   } else {
     const at = check.comparedAt ?? check.at
     const text = `The origin was last checked for this version ${describeTimeAgo(at, now())}.`
-    facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(at).toISOString() })
+    findings.push({ about: 'origin', verdict: 'ok', text, at: new Date(at).toISOString() })
   }
-  if (check.changed?.adopted === false) facts.push(explainChange(check.changed.files, check.at))
+  if (check.changed?.adopted === false) findings.push(explainChange(check.changed.files, check.at))
   for (const [name, problem] of check.known.problems)
-    facts.push(errorToFinding(createFindingTopic('platform', name), problem, check.at))
+    findings.push(errorToFinding(createFindingTopic('platform', name), problem, check.at))
   for (const [name, { digest }] of check.known.inferred) {
     const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
-    facts.push({ ...createFindingTopic('platform', name), verdict: 'stale', text })
+    findings.push({ ...createFindingTopic('platform', name), verdict: 'stale', text })
   }
   if (check.known.fetchError !== undefined)
-    facts.push(errorToFinding({ about: 'release' }, check.known.fetchError, check.at))
-  return facts
+    findings.push(errorToFinding({ about: 'release' }, check.known.fetchError, check.at))
+  return findings
 }
 
 function explainChange(files: readonly ChangedReleaseFile[], at: number): ExplainFinding {

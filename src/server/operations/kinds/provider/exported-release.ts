@@ -21,8 +21,8 @@ export interface ExportedRelease {
 }
 
 /**
- * Reduces a release to what another mirror needs to verify it. Removes secrets from URLs, unsigned hashes, and outdated
- * checksums that only this mirror's clients may still request.
+ * Reduces a release to what another mirror needs to verify it. Redacts secrets in URLs. Leaves out unsigned hashes, and
+ * outdated checksums that only this mirror's clients may still request.
  */
 export function redactReleaseForExport({ outdatedChecksums: _, ...release }: ReleaseRecord): ReleaseRecord {
   const platforms = Object.entries(release.platforms).map(([name, { packages: _, ...platform }]) => {

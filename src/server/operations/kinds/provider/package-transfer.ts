@@ -52,7 +52,10 @@ type CollectedRelease = ExportedRelease & {
   problems?: Promise<Problems>
 }
 
-/** Implements `AddressOperations.export`. The release and its verification files precede a version's first package. */
+/**
+ * Implements `ProviderOrModuleOperations.export`. The release and its verification files precede a version's first
+ * package.
+ */
 export async function exportPackage(
   id: PackageId,
   { isFirst }: { isFirst: boolean },
@@ -91,14 +94,14 @@ export function startPackageImport(view: CallerView, parts: PackageTransferParts
     const exported = last
     if (exported?.release.address !== address || exported.release.version !== version)
       throw invalidExportError(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
-    const take: ItemToImport['take'] = async (blob) => {
+    const importArchive: ItemToImport['take'] = async (blob) => {
       exported.problems ??= importRelease(view, exported, parts)
       const problem = (await exported.problems).get(platform)
       if (problem !== undefined) throw problem
       const outcome = await importPackage(record, blob, parts)
       return findProgramByAddress(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
     }
-    return { address, version, platform, digest, take }
+    return { address, version, platform, digest, take: importArchive }
   }
 }
 

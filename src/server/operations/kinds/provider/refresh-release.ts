@@ -5,7 +5,7 @@ import type { ReleaseId } from '../../../cache/item-name.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
 
-/** As `AddressOperations.refresh`. */
+/** Implements `ProviderOrModuleOperations.refresh`. */
 export async function refreshRelease(
   id: ReleaseId,
   { accept }: { accept: boolean },
@@ -26,9 +26,11 @@ export async function refreshRelease(
 }
 
 /** If the record of a release was lost, only the first changed file is known. */
-async function requireAcceptOnChange(review: ReturnType<ReleaseCache['refetch']>): ReturnType<ReleaseCache['refetch']> {
+async function requireAcceptOnChange(
+  refetching: ReturnType<ReleaseCache['refetch']>,
+): ReturnType<ReleaseCache['refetch']> {
   try {
-    return await review
+    return await refetching
   } catch (error) {
     if (!(error instanceof MirrorError) || !error.is('RELEASE_CHANGED')) throw error
     const { address, version, filename, held, offered } = error.fields
