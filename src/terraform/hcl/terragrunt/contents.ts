@@ -54,16 +54,16 @@ export class GeneratedFileContents {
         for (const each of expression.parts) this.#write({ expression: each, scope })
         return
       }
-      const position = this.#getRelevance(expression)
-      if (position === 'name') this.#append(`name${++this.#names}`)
-      else if (position === 'value') this.outline?.defer(() => this.#evaluateLater(part))
+      const relevance = this.#getRelevance(expression)
+      if (relevance === 'name') this.#append(`name${++this.#names}`)
+      else if (relevance === 'value') this.outline?.defer(() => this.#evaluateLater(part))
       else if (
-        position === 'needed' ||
+        relevance === 'needed' ||
         MAY_AFFECT_INIT.test(withEvaluationBudget(() => collectLiteralText(expression)))
       ) {
         const parts = tryEvaluate(() => this.#splitIntoParts(findDefiningExpression(part)))
         if (!(parts instanceof NotConstant)) for (const each of parts) this.#write(each)
-        else if (position === 'needed') this.#appendUnknown(parts)
+        else if (relevance === 'needed') this.#appendUnknown(parts)
       }
     })
   }
